@@ -192,7 +192,7 @@ impl ViewContext<'_> {
             // Slurm gives a manually suspended job priority 0, so that it does not resume by
             // itself.
             (Hold::None, _) if job.gives_cpus_away() => 0,
-            (Hold::None, _) if super::unavailable_nodes::is_unsatisfiable(job) => 0,
+            (Hold::None, _) if job.is_unsatisfiable() => 0,
             (Hold::None, _) => self.listed_priority(job),
             (Hold::User | Hold::Admin, _) => 0,
         }

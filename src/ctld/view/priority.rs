@@ -64,11 +64,7 @@ impl ViewContext<'_> {
     pub(super) fn listed_priority(&self, job: &Job) -> u32 {
         let is_weighted = self.calculator().rules().is_some_and(Multifactor::has_weights);
         let (partition, qos) = job.last_tried();
-        match is_weighted
-            && job.has_choices()
-            && job.allocation.is_none()
-            && job.spec.rejection().is_none()
-        {
+        match is_weighted && job.has_choices() && job.allocation.is_none() && !job.was_rejected() {
             true => self.calculator().priority_as_choice(job, partition, qos),
             false => self.calculator().priority(job),
         }
@@ -134,6 +130,7 @@ impl ViewContext<'_> {
         let is_stored = match job.base {
             JobBase::Pending => {
                 job.hold != Hold::None && job.restarts > 0 && !job.reason_text.is_empty()
+                    || job.reason == flurm_model::Reason::ReservationDeleted
             }
             _ => {
                 job.hold == Hold::None
@@ -162,7 +159,7 @@ impl ViewContext<'_> {
             self.cluster.eligible_time(job, self.now).is_some_and(|since| since <= self.now);
         (waits || runs)
             && job.hold == Hold::None
-            && !super::unavailable_nodes::is_unsatisfiable(job)
+            && !job.is_unsatisfiable()
             && (always || is_eligible)
     }
 

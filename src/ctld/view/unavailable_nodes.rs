@@ -23,6 +23,9 @@ impl ViewContext<'_> {
         if self.awaits_maintenance(job, partition) {
             return Some(String::from("ReqNodeNotAvail, Reserved for maintenance"));
         }
+        if self.is_overlapped(job) {
+            return Some(String::from("ReqNodeNotAvail, Reserved for other reservations"));
+        }
         let named: BTreeSet<&NodeName> = job.spec.nodes_required.iter().collect();
         let down = match named.is_empty() {
             true => self.down_in(partition),
@@ -81,6 +84,20 @@ impl ViewContext<'_> {
         }
     }
 
+    /// Whether another reservation has all nodes of the job's own.
+    fn is_overlapped(&self, job: &Job) -> bool {
+        let requests = &job.spec.requests;
+        let name = requests.reservation.as_deref().filter(|_| !requests.is_attracted());
+        name.and_then(|name| self.cluster.reservation(name)).is_some_and(|own| {
+            let has_all = |other: &Reservation| {
+                BTreeSet::from_iter(&other.nodes).is_superset(&BTreeSet::from_iter(&own.nodes))
+            };
+            let mut others = self.cluster.reservations().filter(|other| other.name != own.name);
+            !own.nodes.is_empty()
+                && others.any(|it| it.start < own.end && self.now < it.end && has_all(it))
+        })
+    }
+
     /// Whether another reservation takes the whole partition within the job's time limit.
     fn awaits_maintenance(&self, job: &Job, partition: &PartitionConf) -> bool {
         let now = job.end.unwrap_or(self.now);
@@ -98,13 +115,4 @@ impl ViewContext<'_> {
         };
         overlapping.any(|one| one.name != *name && one.has(MAINT) && takes_all(one))
     }
-}
-
-/// Whether Slurm would have held the job, because it fits nowhere. It is listed with priority 0,
-/// but needs no release once it fits.
-pub(super) fn is_unsatisfiable(job: &Job) -> bool {
-    job.reason == Reason::BadConstraints
-        && job.is_startable()
-        && job.partitions.len() == 1
-        && job.spec.requests.reservation.is_none()
 }

@@ -16,6 +16,9 @@ use crate::{CLUSTER_VERSION_LIMITS, Cluster, Job, Start, compat_rules, enforce, 
 /// Array tasks that one command gives a place and a record of their own; the rest follow later.
 const SPLITS_MAX: u32 = 1_000;
 
+/// Split tasks below this index are queued in its order, a microsecond apart; the others by job ID.
+const ORDERED_TASKS_MAX: u32 = 1_000;
+
 /// A set of jobs that share a limit. Associations and QOS are given by index.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Group<'a> {
@@ -65,12 +68,15 @@ pub(crate) fn limits_accrual(limits: &Limits) -> bool {
 impl Job {
     /// The submit time that orders the queue. The record with an array's own ID has its last tasks,
     /// so it follows the tasks that were split off, although their IDs are higher.
+    /// Those are ordered by their indices.
     pub fn queued_at(&self) -> Time {
         let own = self.array.as_ref().filter(|array| array.job == self.id);
         let is_behind = self.restarts > 0 || self.accrue == Some(NOT_ACCRUING);
         let is_last = own.is_some_and(|it| it.task.is_some() || is_behind);
-        let is_split = own.is_none() && self.array.is_some() && self.restarts == 0;
-        Time(self.submit.0.saturating_add(i64::from(is_last) - i64::from(is_split)))
+        let split = self.array.as_ref().filter(|_| own.is_none() && self.restarts == 0);
+        let lead =
+            split.map_or(0, |it| ORDERED_TASKS_MAX.saturating_sub(it.task.unwrap_or(0)).max(1));
+        Time(self.submit.0.saturating_add(i64::from(is_last) - i64::from(lead)))
     }
 
     /// The time from which the job's age counts; `None` while a limit keeps it from accruing.

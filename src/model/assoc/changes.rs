@@ -278,6 +278,7 @@ impl Cluster {
     pub(crate) fn follow_associations(&mut self, at: Time, earlier: &Associations) {
         self.move_usage(at, earlier);
         self.measure_license_deficits(&earlier.remote);
+        self.drop_broken_qos_lists(at, earlier);
         self.follow_limits(at, earlier);
         self.settle_accrual(at, None);
     }

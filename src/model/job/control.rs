@@ -221,7 +221,8 @@ impl Cluster {
             job.signals.retain(|request| !mine(request));
             match signal {
                 Some(SIGSTOP) => job.flags.set(JobFlags::STOPPED, has_processes),
-                Some(SIGCONT) => job.flags.set(JobFlags::STOPPED, false),
+                Some(SIGCONT) if has_processes => job.flags.set(JobFlags::STOPPED, false),
+                Some(SIGCONT) => {}
                 Some(_) | None => return,
             }
             job.flags.set(JobFlags::SIGNALING, false);
@@ -230,7 +231,7 @@ impl Cluster {
         Reply::Done
     }
 
-    /// Whether a job has a step on some node. One without is not shown as stopped by SIGSTOP.
+    /// Whether a job has a step on some node. SIGSTOP and SIGCONT do not change the state of one without.
     fn has_processes(&self, job: &Job) -> bool {
         let has_own_step =
             job.is_batch() || self.settings.programs.has(crate::prolog_flags::CONTAIN);

@@ -4,6 +4,7 @@
 //! at which nothing but the scheduler keeps it pending (`job_independent`). Its age counts from the
 //! first such time. If limits are enforced, a hold or a dependency resets the age.
 
+use crate::annotation;
 use flurm_base::{JobId, Time};
 
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
@@ -20,6 +21,15 @@ impl Job {
     /// Whether a hold or a dependency keeps the job pending.
     pub(crate) fn is_blocked(&self, at: Time) -> bool {
         self.hold != Hold::None || self.dependency_reason(at).is_some()
+    }
+
+    /// Whether Slurm would have held the job, because it fits nowhere. It is listed with priority 0,
+    /// but needs no release once it fits.
+    pub fn is_unsatisfiable(&self) -> bool {
+        self.reason == Reason::BadConstraints
+            && self.is_startable()
+            && self.partitions.len() == 1
+            && self.spec.requests.reservation.is_none()
     }
 
     pub(crate) fn has_void_begin(&self, now: Time) -> bool {
@@ -89,7 +99,11 @@ impl Cluster {
     /// `AccrueTime` as clients show it at `now`.
     pub fn accrue_time(&self, job: &Job, now: Time) -> Option<Time> {
         if self.accrues_always() {
-            return Some(job.submit);
+            // A refused job has one only if it was counted against limits, which follows selection.
+            let is_unselected =
+                job.spec.immediate && job.spec.requests.has::<annotation::Unselected>();
+            let is_counted = self.enforces_limits() && !is_unselected;
+            return Some(job.submit).filter(|_| is_counted || !job.was_rejected());
         }
         // The scheduler sets it, and Slurm starts an allocation, or refuses a job, without that.
         let is_prompt = job.start.is_some_and(|start| start.since(job.submit).as_secs() == 0);
@@ -103,14 +117,14 @@ impl Cluster {
         job.accrues_since().filter(|_| !(self.resets_age() && (is_deferred || is_blocked)))
     }
 
-    /// Whether an array is in its first pass, before which the last of its partitions has kept it from
+    /// Whether an array or a released job is in its first pass, before which the last of its partitions has kept it from
     /// becoming eligible (`set_job_elig_time`). It gets no accrue time in that pass.
     fn is_eligible_late(&self, at: Time, job: &Job) -> bool {
         let has_waited =
             matches!(job.reason, Reason::Resources | Reason::Priority | Reason::ArrayTaskLimit);
         let applies = !has_waited
             && job.accrue.or(job.eligible).is_none_or(|since| since.secs() == at.secs())
-            && job.array.is_some()
+            && (job.array.is_some() || job.submit.secs() < at.secs())
             && job.restarts == 0
             && job.spec.begin.is_none()
             && self.version() >= CLUSTER_VERSION_DETAILS;

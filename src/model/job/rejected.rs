@@ -2,6 +2,7 @@
 //!
 //! As in Slurm, such a job gets an ID and a FAILED record, so that `sacct` shows the attempt.
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::{JobId, RequestKey};
 
 use crate::cluster::apply::Context;
@@ -47,7 +48,7 @@ impl Cluster {
 
     /// Ends a pending job whose client gets a refusal.
     pub(crate) fn reject_job(&mut self, cx: &mut Context<'_>, id: JobId) {
-        let at = cx.at;
+        let (at, is_current) = (cx.at, self.version() >= CLUSTER_VERSION_DETAILS);
         self.store_choice_priorities(at, id);
         let job = &self.jobs[&id];
         if let Some(depends) =
@@ -61,6 +62,9 @@ impl Cluster {
             // Slurm selects no nodes for an immediate job that is not the first.
             if job.spec.immediate && job.reason == Reason::Priority {
                 job.spec_mut().requests.mark::<annotation::Unselected>(true);
+                if is_current {
+                    job.remove_annotation::<annotation::LastTried>();
+                }
             }
             (job.reason, job.exit_status, job.accrue) = (Reason::BadConstraints, 1, None);
             job.reason_text.clear();

@@ -1,5 +1,6 @@
 //! Changing the nodes or licenses of a running job, on request or after a node failure.
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::JobId;
 
 use crate::cluster::apply::{Context, Outcome};
@@ -63,6 +64,9 @@ impl Cluster {
             return self.update_fields(cx, id, by, changes);
         }
         let gone = released_nodes(job, changes)?;
+        // Slurm begins another record even if the list names all of the job's nodes.
+        let is_resized = !gone.is_empty()
+            || changes.nodes_required.is_some() && self.version() >= CLUSTER_VERSION_DETAILS;
         let mut others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
         let licenses = others.licenses.take_if(|_| job.base == JobBase::Running);
         let licenses = licenses.map(|text| self.running_licenses(job, by, text)).transpose()?;
@@ -73,7 +77,7 @@ impl Cluster {
                 job.licenses = held;
             });
         }
-        if !gone.is_empty() {
+        if is_resized {
             flurm_base::sometimes!("a running job gave nodes back");
             let has_shrunk = self.jobs[&id].requests_its_allocation();
             self.shrink_job(cx, id, &gone);

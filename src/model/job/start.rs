@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::{BitSet, JobId, Time, planted};
 
 use crate::cluster::apply::Context;
@@ -74,14 +75,21 @@ impl Cluster {
             let selected = selected.first().map_or(&[][..], Vec::as_slice);
             let start = &*self.enter_qos(at, start);
             self.prepare_start(at, start, selected);
-            match self.claim_start(at, start, selected).and_then(|()| self.take_task(cx, start)) {
+            // Slurm splits off a task that has a place before it starts, so the rest inherits nothing.
+            let has_place = places.get(&start.job).is_some_and(|left| *left > 0)
+                && self.version() >= CLUSTER_VERSION_DETAILS;
+            let take = if has_place { Self::split_first_task } else { Self::take_task };
+            match self.claim_start(at, start, selected).and_then(|()| take(self, cx, start)) {
                 Ok(task) => {
                     self.take_place(at, task.job, places.get_mut(&start.job));
                     self.start(cx, &task, selected);
                     started.push(task.job);
                     if task.job != start.job {
                         self.note_queued(at, start.job);
-                        self.estimate_from_task(at, start);
+                        match has_place {
+                            true => self.show_time_limit(at, start.job),
+                            false => self.estimate_from_task(at, start),
+                        }
                     }
                 }
                 Err(refusal) => refused.push((start.job, refusal)),
@@ -576,7 +584,7 @@ impl Cluster {
     /// Later attempts of a job with a deadline keep the time limit with which it has started.
     fn keep_deadline_limit(&mut self, at: Time, id: JobId) {
         let spec = &self.jobs[&id].spec;
-        if self.version() >= crate::cluster::version::CLUSTER_VERSION_DETAILS
+        if self.version() >= CLUSTER_VERSION_DETAILS
             && spec.deadline.is_some()
             && spec.time_limit.is_none()
         {

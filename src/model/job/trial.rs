@@ -5,6 +5,8 @@
 
 use std::borrow::Cow;
 
+use crate::Reservation;
+use crate::reservation_flags::MAINT;
 use flurm_base::Time;
 
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
@@ -153,6 +155,15 @@ impl Cluster {
         }) {
             return Some(Reason::Reservation);
         }
+        let is_maintenance = |one: &Reservation| {
+            one.has(ALL_NODES) && one.has(MAINT) && own.is_some_and(|own| own.name != one.name)
+        };
+        if self.version() >= CLUSTER_VERSION_DETAILS
+            && self.reservations_during(at, spec, conf).any(is_maintenance)
+        {
+            // Slurm counts that as busy nodes.
+            return Some(Reason::Resources);
+        }
         let named = spec.nodes_required.iter().filter(|_| !spec.chooses_among_nodes());
         let mut required = named.filter_map(|name| self.node(name)).peekable();
         if required.clone().any(|node| !self.has_member(&conf.name, node)) {
@@ -269,14 +280,35 @@ impl Cluster {
 
     /// Nodes count as busy, and not as unavailable, if the whole cluster is reserved.
     fn unavailability(&self, at: Time, spec: &JobSpec, conf: &PartitionConf) -> Reason {
+        match self.is_cluster_reserved(at, spec, conf) {
+            true => Reason::Resources,
+            false => Reason::RequiredNodeNotAvailable,
+        }
+    }
+
+    /// Whether a reservation of all nodes overlaps a job that starts at `at`.
+    pub fn is_cluster_reserved(&self, at: Time, spec: &JobSpec, conf: &PartitionConf) -> bool {
+        self.reservations_during(at, spec, conf).any(|one| one.has(ALL_NODES))
+    }
+
+    fn reservations_during(
+        &self,
+        at: Time,
+        spec: &JobSpec,
+        conf: &PartitionConf,
+    ) -> impl Iterator<Item = &Reservation> + use<'_> {
         let until = match spec.time_limit.unwrap_or(conf.time_max) {
             Limit::Max(minutes) => at + flurm_base::Span::secs(u64::from(minutes) * 60),
             Limit::Unlimited => Time(i64::MAX),
         };
-        match self.reservations().any(|one| one.has(ALL_NODES) && one.overlaps(at, until)) {
-            true => Reason::Resources,
-            false => Reason::RequiredNodeNotAvailable,
-        }
+        self.reservations().filter(move |one| one.overlaps(at, until))
+    }
+
+    /// Whether an `--immediate` job is refused, because its test reaches a partition that lacks nodes.
+    pub fn lacks_nodes_at_once(&self, at: Time, spec: &JobSpec) -> bool {
+        let select = |spec: &JobSpec, conf: &PartitionConf| self.select_roughly(spec, conf);
+        let trial = self.test_submission(at, spec, &self.usage_at_submission(at), &select);
+        trial.verdict == Ok(Reason::RequiredNodeNotAvailable)
     }
 }
 

@@ -28,13 +28,12 @@ impl Cluster {
         self.check_update(at, by, job, changes)?;
         let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
         let is_throttled = is_current && job.has_void_begin(at) && self.resets_age();
-        let mut effective = job.effective_changes(changes);
+        let mut effective = self.effective_changes(job, changes);
         effective.end.take_if(|_| changes.resets_accrual());
         effective.begin = effective.begin.map(|begin| begin.max(at));
         effective.mcs_label.take_if(|_| self.settings.mcs.labels == crate::McsLabels::None);
-        // Only a new hold clears the begin time, and only one that has passed. In Slurm, a suspended
-        // job already has the priority of a held one.
-        let was_held = job.hold != Hold::None || is_current && job.gives_cpus_away();
+        // Only a new hold clears the begin time, and only one that has passed.
+        let was_held = job.hold != Hold::None || is_current && self.has_no_priority(job);
         let begin = effective.begin.or(job.eligible);
         let while_held = begin.filter(|since| was_held || *since == at && job.submit < at);
         let priority = effective.priority.take().filter(|change| match change {
@@ -46,6 +45,9 @@ impl Cluster {
         let mut accrue = job.accrue.filter(|_| !is_throttled);
         let before = job.clone();
         self.update_and_resize(cx, id, by, &effective)?;
+        if priority.is_none() {
+            self.note_priority_before_update(at, &before);
+        }
         self.require_limit_check(at, &before);
         if self.jobs[&id].spec.name != before.spec.name {
             self.defer_singletons(id, &before.spec);
@@ -69,9 +71,13 @@ impl Cluster {
             self.change_job(at, id, |job, _| (job.eligible, job.accrue) = (eligible, accrue));
             self.update_eligibility(at, id);
             if while_held.is_some() && self.jobs[&id].hold != Hold::None {
-                self.change_job(at, id, |job, _| job.eligible = while_held);
+                let accrue = accrue.filter(|_| is_current && before.is_unsatisfiable());
+                self.change_job(at, id, |job, _| {
+                    (job.eligible, job.accrue) = (while_held, accrue.or(job.accrue));
+                });
             }
-            effective.begin.into_iter().for_each(|begin| self.keep_begin(at, id, begin));
+            let kept = eligible.filter(|_| is_current && effective.dependency.is_some());
+            effective.begin.or(kept).into_iter().for_each(|begin| self.keep_begin(at, id, begin));
             if accrue.is_none() && !is_throttled && !self.jobs[&id].is_blocked(at) {
                 self.restart_accrual(at, id);
             }
@@ -95,7 +101,7 @@ impl Cluster {
         }
     }
 
-    /// A dependency that has failed is not tested again, so it does not clear a new begin time.
+    /// A dependency that has failed is not tested again, so it does not clear the eligible time.
     fn keep_begin(&mut self, at: Time, id: JobId, begin: Time) {
         if self.jobs[&id].dependency_reason(at) == Some(Reason::DependencyNeverSatisfied) {
             self.change_job(at, id, |job, _| job.eligible = Some(begin));

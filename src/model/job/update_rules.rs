@@ -3,6 +3,7 @@
 //! The checks have the order of slurmctld's `_update_job`, so an update with several faults gets
 //! the same error. Limits are not checked: a job that exceeds one stays pending.
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::Time;
 
 use crate::{
@@ -58,6 +59,28 @@ impl Job {
 }
 
 impl Cluster {
+    /// Like [`Job::effective_changes`]. A started job also accepts its own lists of required nodes
+    /// and of partitions, which begins with the one in which it runs.
+    pub(crate) fn effective_changes(&self, job: &Job, changes: &JobChanges) -> JobChanges {
+        let mut changes = job.effective_changes(changes);
+        if job.base != JobBase::Pending && self.version() >= CLUSTER_VERSION_DETAILS {
+            changes.nodes_required.take_if(|it| !it.is_empty() && *it == job.spec.nodes_required);
+            changes.partitions.take_if(|names| {
+                names.first() == Some(&job.partition)
+                    && names.len() == job.partitions.len()
+                    && job.partitions.iter().all(|name| names.contains(name))
+            });
+        }
+        changes
+    }
+
+    /// Whether Slurm gives a job priority 0: it is held, suspended, or fits on no nodes.
+    pub(crate) fn has_no_priority(&self, job: &Job) -> bool {
+        job.hold != Hold::None
+            || job.gives_cpus_away()
+            || job.is_unsatisfiable() && self.version() >= CLUSTER_VERSION_DETAILS
+    }
+
     /// Checks that the job's state and the actor's privileges allow an update.
     ///
     /// # Errors
@@ -69,7 +92,7 @@ impl Cluster {
         job: &Job,
         changes: &JobChanges,
     ) -> Result<(), Refusal> {
-        let changes = &job.effective_changes(changes);
+        let changes = &self.effective_changes(job, changes);
         let runs = job.base != JobBase::Pending;
         let moves = changes.moves_job() || changes.mcs_label.is_some();
         let is_suspended = job.base == JobBase::Suspended;
@@ -144,7 +167,7 @@ impl Cluster {
             Some(PriorityChange::Set(priority)) => {
                 let rises = || priority > PriorityCalculator::new(self, at).priority(job);
                 first_error([
-                    (is_held, Errno::JobHeld),
+                    (self.has_no_priority(job), Errno::JobHeld),
                     (!by.privileged && rises(), Errno::AccessDenied),
                 ])?;
             }

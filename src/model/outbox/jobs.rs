@@ -418,7 +418,11 @@ impl Cluster {
 
     /// The ID of the record of the job's reservation; 0 if it has none.
     pub(super) fn reservation_id(&self, job: &Job) -> u32 {
-        let name = job.spec.requests.reservation.as_ref();
+        // A magnetic reservation has only the attempt that it has attracted.
+        let is_left = job.spec.requests.is_attracted()
+            && job.allocation.is_none()
+            && self.version() >= CLUSTER_VERSION_DETAILS;
+        let name = job.spec.requests.reservation.as_ref().filter(|_| !is_left);
         name.and_then(|name| self.tracker.reservations.get(name)).map_or(0, |it| it.id)
     }
 

@@ -3,6 +3,8 @@
 //! They show only in accounting: reasons that last for less than a pass, the entry of a QOS list that
 //! was tried last, and whether nodes were ever selected.
 
+use crate::PriorityCalculator;
+use crate::{JobSpec, PartitionConf};
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +39,9 @@ pub(super) struct Seen {
     pub(super) has_exited: bool,
     /// Whether it has ended and been cleaned up without a requeue.
     pub(super) is_finished: bool,
+    /// The priority before an update, until that command is over.
+    #[serde(skip)]
+    pub(super) priority: Option<u32>,
 }
 
 impl Seen {
@@ -77,10 +82,29 @@ impl Cluster {
         seen
     }
 
+    /// Keeps the priority of a job for the report of its update, which precedes the new priority.
+    pub(crate) fn note_priority_before_update(&mut self, at: Time, job: &Job) {
+        let applies = self.version() >= CLUSTER_VERSION_DETAILS && self.stores_priorities();
+        // Other jobs have a report already, which has their priority.
+        if !applies || !self.is_recording() || job.array.is_none() && job.allocation.is_none() {
+            return;
+        }
+        self.refresh_priority_inputs(at);
+        let (id, (partition, qos)) = (job.id, job.last_tried());
+        let priority =
+            PriorityCalculator::cached(self, at).priority_in(&job.under_qos(qos), partition);
+        if let Some(script) = self.track(id) {
+            self.record_of_job(script);
+        }
+        let seen = Seen { priority: Some(priority), ..self.seen_or_first(id) };
+        self.tracker.jobs.get_mut(&id).expect("tracked above").seen = Some(seen);
+    }
+
     /// Keeps the state after a command for the job's later records.
     pub(super) fn track_state(&mut self, at: Time, id: JobId) {
         let (Some(job), Some(tracked)) = (self.job(id), self.tracker.jobs.get(&id)) else { return };
         let Some(mut seen) = tracked.seen else { return };
+        seen.priority = None;
         let mut reasons = [job.shown_reason(), Reason::None, std::mem::take(&mut seen.trial)];
         let is_pending = job.is_pending_without_nodes();
         if is_pending && job.eligible.is_some_and(|since| since <= at) && !job.is_blocked(at) {
@@ -105,7 +129,14 @@ impl Cluster {
         }
         let partitions = self.by_tier(&job.partitions);
         let reasons = partitions.iter().map(|conf| self.reason_in(&job.spec, conf));
-        reasons.reduce(|earlier, last| if has_waited { last } else { earlier.and(last) })?
+        // A later partition clears every objection but this one.
+        let stays = |it: &Reason| {
+            *it == Reason::PartitionConfig && self.version() >= CLUSTER_VERSION_DETAILS
+        };
+        reasons.reduce(|earlier, last| match has_waited {
+            true => last.or(earlier.filter(stays)),
+            false => earlier.and(last),
+        })?
     }
 
     /// The reason that backfill leaves in a job with a QOS list, until the main scheduler runs.
@@ -118,35 +149,47 @@ impl Cluster {
 
     /// The reason that the test of a new job's choices leaves.
     fn reason_at_submission(&self, job: &Job) -> Reason {
-        if self.lacks_usable_nodes(job) {
-            return Reason::RequiredNodeNotAvailable;
-        }
-        if let Some(limit) = self.limit_before_shortening(job) {
+        let lacks_nodes = self.lacks_usable_nodes(job);
+        if let Some(limit) = self.limit_before_shortening(job).filter(|_| !lacks_nodes) {
             return limit;
         }
-        if job.array.is_none() && !job.has_choices() {
+        let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
+        let is_shortened = is_current && job.spec.time_min.is_some();
+        if job.array.is_none() && !job.has_choices() && !is_shortened && !lacks_nodes {
             return Reason::None;
         }
-        self.test_submission(
-            job.submit,
-            &job.spec,
-            &self.usage_at_submission(job.submit),
-            &|spec, conf| self.select_roughly(spec, conf),
-        )
-        .reason
+        let usage = self.usage_at_submission(job.submit);
+        let select = |spec: &JobSpec, conf: &PartitionConf| self.select_roughly(spec, conf);
+        let reason = self.test_submission(job.submit, &job.spec, &usage, &select).reason;
+        let is_reserved = || {
+            let conf = self.partition(&job.partition).filter(|_| is_current);
+            conf.is_some_and(|it| self.is_cluster_reserved(job.submit, &job.spec, &it.conf))
+        };
+        match reason {
+            // Backfill, which may start the job, comes after the main scheduler.
+            Reason::Resources if is_shortened && is_reserved() => Reason::RequiredNodeNotAvailable,
+            Reason::Resources if is_reserved() => Reason::Reservation,
+            reason => reason,
+        }
     }
 
-    /// The limit that the main scheduler finds for a job with `--time-min`, which it ignores.
+    /// The limit that the main scheduler finds for a job with `--time-min`, which it ignores. The
+    /// last partition and QOS give it.
     fn limit_before_shortening(&self, job: &Job) -> Option<Reason> {
         if self.version() < CLUSTER_VERSION_DETAILS {
             return None;
         }
         job.spec.time_min.filter(|_| self.enforces_limits() && job.spec.deadline.is_none())?;
-        if self.is_blocked_partition(&job.partition) {
+        let partition = &self.by_tier(&job.partitions).last()?.name;
+        if self.is_blocked_partition(partition) {
             return None;
         }
-        let (spec, usage) = (&*job.spec, self.usage_at_submission(job.submit));
-        usage.refuses(spec, &job.partition, self.estimated_tres(spec), job.time_limit)
+        let last = job.under_qos(job.spec.qos_choices().last());
+        let (spec, usage) = (&*last.spec, self.usage_at_submission(job.submit));
+        let limits = usage.of_job(spec, partition, spec.time_limit);
+        let on_tres = || limits.with(|| self.estimated_tres(spec), |_| true, true);
+        let found = limits.before_selection(false).or_else(|| limits.on_node_count());
+        Some(found.or_else(on_tres)?.reason)
     }
 
     /// Whether a job's only partition has enough nodes, but too few of them in service.
@@ -182,16 +225,19 @@ impl Cluster {
 
     /// The CPUs and memory of a job after its partition's `MaxMemPerCPU` (`job_limits_check`).
     pub(super) fn reported_size(&self, job: &Job) -> (u32, Option<Memory>) {
-        let size = &self.effective_request(job).size;
-        let [own, adjusted] = [&job.spec.size, size].map(|size| (size.cpus_min, size.memory));
-        // Each partition of a list starts from the submitted request.
-        let has_list = job.partitions.len() > 1
-            && job.start.is_none()
-            && self.version() >= CLUSTER_VERSION_DETAILS;
-        if own == adjusted || !has_list && self.partition_reason(job).is_none() {
-            adjusted
-        } else {
-            own
-        }
+        let is_pending = job.start.is_none() && self.version() >= CLUSTER_VERSION_DETAILS;
+        let of = |spec: &JobSpec| (spec.size.cpus_min, spec.size.memory);
+        let recorded = job.spec.recorded_tres().and_then(|[cpus, ..]| u32::try_from(cpus).ok());
+        let recorded = recorded.filter(|_| is_pending);
+        let own = (recorded.unwrap_or(job.spec.size.cpus_min), job.spec.size.memory);
+        let adjusted = match is_pending && job.partitions.len() > 1 {
+            // The test at submission ends with the first partition that admits the job.
+            true => (self.by_tier(&job.partitions).into_iter())
+                .find(|conf| self.reason_in(&job.spec, conf).is_none())
+                .and_then(|conf| Some(of(&*self.request_in(&job.spec, conf)?))),
+            false => self.partition_reason(job).is_none().then(|| of(&self.effective_request(job))),
+        };
+        // After an update, only `MaxMemPerCPU` changes the count.
+        adjusted.filter(|it| recorded.is_none() || it.1 != own.1).unwrap_or(own)
     }
 }

@@ -90,6 +90,8 @@ impl Cluster {
         let mut seen = self.seen_or_first(id);
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
         let (last, content) = (tracked.report, content(self, job));
+        seen.is_held |=
+            seen.reason == Reason::BadConstraints && self.version() >= CLUSTER_VERSION_DETAILS;
         let has_lost_tasks = seen.tasks != job.tasks_waiting();
         let update = update.filter(|_| !has_lost_tasks);
         if has_lost_tasks || update.is_some() {
@@ -159,10 +161,17 @@ impl Cluster {
         let array = job.array.as_ref().and_then(|array| self.job(array.job));
         if let Some(array) = array.filter(|it| it.base == JobBase::Pending && it.hold == job.hold)
             && is_first
+            && self.version() < CLUSTER_VERSION_DETAILS
             && self.settings.priority.is_some()
             && update.changes.priority.is_none()
         {
             report.priority = array.priority;
+        }
+        if let Some(PriorityChange::Set(priority)) = update.changes.priority
+            && is_first
+            && self.version() >= CLUSTER_VERSION_DETAILS
+        {
+            report.priority = priority;
         }
     }
 
@@ -200,7 +209,7 @@ impl Cluster {
         let (job, tracked) = (&self.jobs[&id], &self.tracker.jobs[&id]);
         let (last, start) = (tracked.report, job.start.filter(|_| job.allocation.is_some()));
         Report {
-            priority: last.map_or(job.priority, |it| it.priority),
+            priority: last.map(|it| it.priority).or(seen.priority).unwrap_or(job.priority),
             cpus: last.map_or_else(|| self.reported_size(job).0, |it| it.cpus),
             reason: match last
                 .filter(|_| job.reason == Reason::InvalidAccount && self.has_lost_association(job))

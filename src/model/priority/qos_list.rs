@@ -7,7 +7,9 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::{JobId, Time};
+use flurm_conf::associations::Associations;
 use flurm_conf::associations::{Qos, qos_flags};
 
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Refusal, Start, annotation};
@@ -98,6 +100,31 @@ impl Cluster {
             self.set_pending_qos(at, start.job, qos);
         }
         Cow::Owned(Start { partition: partition.into(), ..start.clone() })
+    }
+
+    /// Leaves a pending job only one entry of a list that has a deleted QOS, preferably the one that
+    /// was tried last. It becomes eligible anew (`job_fail_qos`).
+    pub(crate) fn drop_broken_qos_lists(&mut self, at: Time, earlier: &Associations) {
+        let exists = |name: &&str| self.qos(name).is_some();
+        if self.version() < CLUSTER_VERSION_DETAILS
+            || earlier.qos.iter().all(|qos| exists(&qos.name.as_str()))
+        {
+            return;
+        }
+        let remaining = |job: &Job| {
+            job.spec.qos_list().filter(|_| !job.spec.qos_choices().all(|name| exists(&name)))?;
+            let name = job.last_tried().1.into_iter().chain(job.spec.qos_choices()).find(exists)?;
+            Some((job.id, name.to_owned()))
+        };
+        for (id, name) in Vec::from_iter(self.pending().filter_map(remaining)) {
+            self.change_job(at, id, |job, _| {
+                (job.eligible, job.accrue) = (None, None);
+                job.remove_annotation::<annotation::QosList>();
+                job.remove_annotation::<annotation::LastTried>();
+                job.spec_mut().qos = Some(name);
+            });
+            self.update_eligibility(at, id);
+        }
     }
 
     /// Returns a job that is still or again pending to its highest QOS.

@@ -422,6 +422,10 @@ impl Cluster {
         let text =
             if follows_26_05 { format!("Reservation {name} was deleted") } else { String::new() };
         for id in waiting {
+            if holds && self.version() >= CLUSTER_VERSION_DETAILS {
+                self.refresh_priority_inputs(cx.at);
+                self.store_choice_priorities(cx.at, id);
+            }
             self.change_job(cx.at, id, |job, _| {
                 let requested = !job.spec.requests.is_attracted();
                 let has_other = job.spec_mut().requests.leave_reservation(name);

@@ -60,7 +60,8 @@ impl<'a> Pass<'a> {
     fn is_passed_over(&mut self, request: NodeRequest<'a, '_>, is_first: bool) -> bool {
         let NodeRequest { job, partition, bounds, .. } = request;
         let demand = request.last_demand();
-        let is_plain = is_first && job.het.is_none() && demand.required.is_empty();
+        let is_plain =
+            is_first && job.het.is_none() && demand.required.iter().all(|name| !bounds.allow(name));
         if bounds.is_open() || self.hints.is_some() || !is_plain || !self.is_tried(job, partition) {
             return false;
         }

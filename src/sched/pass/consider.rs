@@ -39,6 +39,9 @@ impl<'a> Pass<'a> {
         if is_passed_over || self.starts_whole_elsewhere(job, partition) {
             return;
         }
+        if job.spec.immediate && self.lacks_nodes_at_once(job) {
+            return self.explain(job, Reason::RequiredNodeNotAvailable, String::new());
+        }
         if started >= job.tasks_startable {
             return self.explain_throttled(job);
         }
@@ -149,6 +152,14 @@ impl<'a> Pass<'a> {
     /// The first limit that an `--immediate` job meets refuses it, whatever its other choices.
     fn refuses_immediate(&self, job: &JobView) -> bool {
         job.spec.immediate && self.reasons.get(&job.id).is_some_and(|(reason, _)| reason.is_limit())
+    }
+
+    fn lacks_nodes_at_once(&self, job: &JobView) -> bool {
+        let (cluster, record) = (self.policy.cluster(), self.policy.job(job.id));
+        self.ineligible(job).is_none()
+            && cluster.zip(record).is_some_and(|(cluster, record)| {
+                cluster.lacks_nodes_at_once(self.snapshot.now, &record.spec)
+            })
     }
 
     /// Whether the job may not start ahead of an earlier one, even if it fits.

@@ -120,6 +120,7 @@ impl<'a> Pass<'a> {
         let tried = match reason {
             Reason::QosNotAllowed => limit().filter(|_| !is_behind()).or(Some(reason)),
             Reason::AccountNotAllowed => limit().or(Some(reason).filter(|_| !is_behind())),
+            Reason::PartitionConfig if self.is_paused(partition) => Some(job.reason),
             Reason::PartitionConfig => limit(),
             _ => None,
         };
@@ -127,7 +128,7 @@ impl<'a> Pass<'a> {
             Some(reason) => self.explain_limit(job, reason),
             None => self.explain(job, reason, String::new()),
         }
-        if tried == Some(Reason::QosNotAllowed) {
+        if matches!(tried, Some(Reason::QosNotAllowed | Reason::AccountNotAllowed)) {
             self.contend(job, partition);
         }
         // Such an attempt also withholds the nodes of `--nodelist`.

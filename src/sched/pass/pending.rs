@@ -229,6 +229,9 @@ impl<'a> Pass<'a> {
                 if waits { Reason::Resources } else { Reason::BadConstraints },
                 text,
             );
+            if has_others && self.hints.is_none() {
+                self.withhold_required(request);
+            }
         }
     }
 

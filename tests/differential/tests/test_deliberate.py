@@ -597,6 +597,129 @@ _CASES = {
         ((",GANG", ""), ("short", "main"), ("n[1-2]", "n1"), ("Resources", "Priority")),
         "PreemptMode=SUSPEND,GANG",
     ),
+    "billing-of-requeued-job": _Case(
+        _after(
+            "",
+            "root: wait 1",
+            "Restarts=1 AllocTRES=cpu=1,billing=2",
+            "Restarts=1 AllocTRES=cpu=1,billing=1",
+        ),
+        (("Restarts=1", "Restarts=0"), ("1,billing=2", "2,billing=2")),
+    ),
+    "own-association-of-coordinator": _Case(
+        (
+            _Step("setup: sacctmgr add coordinator Names=carol", _queue()),
+            _Step(
+                "carol: sacctmgr -i modify user carol set DefaultQOS=high",
+                _queue(status="1", stderr="permission denied"),
+                _queue(),
+            ),
+        ),
+        (("Names=carol", "Names=bob"), ("user carol", "user bob"), ("DefaultQOS", "MaxJobs")),
+    ),
+    "reason-left-by-backfill": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job("Reason=PartitionTimeLimit TimeMin=2"))),
+            _Step(
+                "alice: scontrol update JobId=J1 Nice=1",
+                _queue(_job("TimeMin=2"), sacct="JobID|Reason\nJ1|AssocMaxJobsLimit\n"),
+                _queue(_job("TimeMin=2"), sacct="JobID|Reason\nJ1|PartitionTimeLimit\n"),
+            ),
+        ),
+        (("TimeMin=2", "TimeMin=N/A"), ("AssocMaxJobsLimit", "None"), ("update", "hold")),
+    ),
+    "later-task-with-invalid-qos": _Case(
+        (
+            _Step(
+                "root: wait 1",
+                _queue(
+                    _job("Reason=InvalidQOS", "J1_1"),
+                    _job("Reason=InvalidQOS EligibleTime=08:01", "J1_2"),
+                ),
+                _queue(
+                    _job("Reason=InvalidQOS", "J1_1"),
+                    _job("Reason=InvalidQOS EligibleTime=Unknown", "J1_2"),
+                ),
+            ),
+        ),
+        (("InvalidQOS", "Priority"), ("J1_1", "J2_1"), ("Unknown", "08:02")),
+    ),
+    "released-while-suspended": _Case(
+        _after(
+            "",
+            "root: scontrol release J1",
+            "JobState=SUSPENDED Priority=9",
+            "JobState=SUSPENDED Priority=0",
+        ),
+        (("release", "hold"), ("SUSPENDED", "PENDING")),
+    ),
+    "minutes-after-resize-or-suspension": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job("JobState=SUSPENDED"))),
+            _Step(
+                "root: scontrol update JobId=J1 TimeLimit=2",
+                _queue(_job("JobState=SUSPENDED"), sshare=_MINUTES + "90"),
+                _queue(_job("JobState=SUSPENDED"), sshare=_MINUTES + "50"),
+            ),
+        ),
+        (("SUSPENDED", "RUNNING"), ("TimeLimit=", "Nice=")),
+    ),
+    "spent-under-basic-priority": _Case(
+        _after("", "root: wait 1", "Reason=Resources", "Reason=AssocGrpWallLimit"),
+        (("basic", "multifactor"), ("GrpWall", "GrpJobs")),
+        "PriorityType=priority/basic",
+    ),
+    "suspended-across-partitions": _Case(
+        (
+            _Step(
+                "alice: sbatch",
+                _queue(_job(f"{_ON_N2} Partition=short"), _IN_MAIN),
+                _queue(_job("JobState=SUSPENDED NodeList=n2 Partition=short"), _IN_MAIN),
+            ),
+        ),
+        (("/qos", "/partition_prio"), ("short", "main"), ("SUSPENDED", "FAILED")),
+        "PreemptType=preempt/qos",
+    ),
+    "ordered-by-last-qos": _Case(
+        (
+            _Step("alice: sbatch", _queue(_job("QOS=high,low"), _job("", "J2"))),
+            _Step(
+                "root: wait 1",
+                _queue(_job(""), _job(_RUNS, "J2")),
+                _queue(_job(_RUNS), _job("", "J2")),
+            ),
+        ),
+        (("/qos", "/partition_prio"), ("high,low", "high")),
+        "PreemptType=preempt/qos",
+    ),
+    "started-by-move": _Case(
+        _after(
+            "",
+            "alice: scontrol update JobId=J1 Partition=short",
+            f"{_RUNS} Priority=5",
+            f"{_RUNS} Priority=7",
+        ),
+        (("Age", "QOS"), ("Partition=", "Nice="), ("=7", "=4")),
+        "PriorityWeightAge=1000",
+    ),
+    "description-of-last-try": _Case(
+        _after(
+            f"{_UNAVAILABLE},_Reserved",
+            "root: wait 1",
+            f"{_UNAVAILABLE},_Reserved",
+            f"{_UNAVAILABLE},_May",
+        ),
+        (("ReqNodeNotAvail,_May", "Resources"), ("ReqNodeNotAvail", "Licenses")),
+    ),
+    "below-throttle": _Case(
+        _after(
+            "Reason=JobArrayTaskLimit",
+            "root: wait 1",
+            "Reason=JobArrayTaskLimit ArrayTaskThrottle=1",
+            "Reason=Priority ArrayTaskThrottle=1",
+        ),
+        (("Throttle=1", "Throttle=0"), ("=Priority", "=Resources")),
+    ),
 }
 
 

@@ -961,6 +961,35 @@ _CASES = {
         ),
         "sbatch",
     ),
+    "drained-again": _Case(
+        "",
+        "root: scontrol update NodeName=n1 State=RESUME",
+        "node/n1 State=IDLE+DRAIN Reason=Prolog~error",
+        "node/n1 State=IDLE",
+        (("RESUME", "FAIL"), ("Prolog~", "Epilog~"), ("NodeName=n1", "NodeName=n2")),
+    ),
+    "reason-lost-to-refusal": _Case(
+        "node/n1 Reason=repair",
+        "root: scontrol update NodeName=n1 State=IDLE",
+        "node/n1; scontrol/1 output=Invalid~node~state~transition",
+        "node/n1 Reason=repair; scontrol/1 output=Invalid~node~state~transition",
+        (("Invalid", "Valid"), ("node/n1;", "node/n1 Reason=other;")),
+    ),
+    "description-of-last-try": _Case(
+        "job/J1 Reason=ReqNodeNotAvail,n1",
+        "root: wait 1",
+        "job/J1 Reason=ReqNodeNotAvail,n1",
+        "job/J1 Reason=ReqNodeNotAvail,n2",
+        (("ReqNodeNotAvail,n2", "Resources"), ("ReqNodeNotAvail", "Licenses")),
+    ),
+    "hangup-after-revocation": _Case(
+        "job/J1 JobState=TIMEOUT",
+        "bob: kill J1 HUP",
+        "salloc/J1 status=1",
+        "salloc/J1 status=0",
+        (("HUP", "TERM"), ("TIMEOUT", "RUNNING"), ("=1", "=2")),
+        "salloc",
+    ),
 }
 
 

@@ -253,7 +253,10 @@ impl Cluster {
         // wall time ends sooner.
         let at_submission = || {
             let conf = *self.by_tier(&job.partitions).first()?;
-            let reason = self.access_reason(&job.spec, conf)?;
+            let reason = self.list_reason(&job.spec, conf)?;
+            self.reason_in(&job.spec, conf)
+                .is_none_or(|it| it == Reason::PartitionTimeLimit)
+                .then_some(())?;
             self.limit_in_isolation(&job.spec, &conf.name).is_none().then_some(reason)
         };
         let is_untried = job.reason == Reason::HeldUser && job.spec.priority == Some(0);

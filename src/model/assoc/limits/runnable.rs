@@ -213,7 +213,7 @@ impl<'l> JobLimits<'l> {
 
     /// Checks the TRES limits for which `applies` holds. With `may_share`, unknown nodes are assumed
     /// to be those that already count.
-    pub(super) fn with(
+    pub(crate) fn with(
         &self,
         amounts: impl FnOnce() -> Amounts,
         applies: impl Fn(&Bound<'_>) -> bool,

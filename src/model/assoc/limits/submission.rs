@@ -1,7 +1,9 @@
 //! The limits that refuse a submission or an update, and the time limit that they impose on a job
 //! without one (`acct_policy_validate`).
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_conf::associations::qos_flags;
+use std::cmp::Reverse;
 
 use super::LimitUsage;
 use super::bounds::Kind::{
@@ -70,7 +72,11 @@ impl Cluster {
         let is_open = time_limit.is_none();
         let mut validation = Validation { spec, occasion, asked: None, time_limit, is_open };
         let mut seen = Vec::new();
-        for name in spec.partitions.iter().filter(|_| self.enforces_limits()) {
+        let mut names = Vec::from_iter(spec.partitions.iter().filter(|_| self.enforces_limits()));
+        if self.version() >= CLUSTER_VERSION_DETAILS {
+            names.sort_by_key(|name| Reverse(self.partition(name).map(|it| it.conf.priority_tier)));
+        }
+        for name in names {
             let time_max = self.partition(name).map_or(Limit::Unlimited, |it| it.conf.time_max);
             let association = self.association_for(spec.uid, spec.account.as_deref(), name);
             let key = (association, self.applicable_qos(spec, name));

@@ -90,7 +90,7 @@ impl Cluster {
         self.show_time_limit(at, id);
     }
 
-    fn show_time_limit(&mut self, at: Time, id: JobId) {
+    pub(crate) fn show_time_limit(&mut self, at: Time, id: JobId) {
         let job = &self.jobs[&id];
         let time_max = || Some(self.partition(&job.partition)?.conf.time_max);
         let limit = job.spec.time_limit.or_else(time_max).unwrap_or(job.time_limit);

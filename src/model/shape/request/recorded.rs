@@ -44,9 +44,10 @@ impl Cluster {
         let (old, mut new) = (self.billed_request(job), self.tres_with(spec, node_mb));
         let grows = (changes.nodes.is_some() || new.nodes > old.nodes) && new.cpus > old.cpus;
         let tasks = spec.size.tasks.filter(|tasks| job.spec.size.tasks != Some(*tasks));
-        // Only the check of a job's GRES multiplies a new task count by the CPUs per task.
-        let has_gres =
-            self.version() >= CLUSTER_VERSION_DETAILS && !super::gres_requests(spec).is_empty();
+        // Only the check of a job's GRES multiplies a new task count by the CPUs per task, and only
+        // a result that differs from the job's count is kept.
+        let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
+        let has_gres = is_current && new.cpus != old.cpus && !super::gres_requests(spec).is_empty();
         new.cpus = match (changes.cpus_per_node_min, tasks) {
             (None, Some(_)) if has_gres => new.cpus,
             _ if grows || changes.cpus.is_some() || spec.requests.cpus_per_tres.is_some() => {
@@ -71,7 +72,9 @@ impl Cluster {
         if changes.partitions.is_some() {
             spec.requests.bitflags &= !PARTITION_ASSIGNED;
         }
-        if spec.size.nodes_max.is_some() {
+        let keeps_max =
+            is_current && changes.nodes.is_none() && spec.size.nodes_max == spec.size.tasks;
+        if spec.size.nodes_max.is_some() && !keeps_max {
             spec.requests.bitflags &= !IMPLICIT_MAX_NODES;
         }
     }

@@ -3,11 +3,13 @@
 use super::counts::{check_task_count, set_cpus, tasks_by_nodes};
 use super::flags::NTASKS_SET;
 use super::gres_counts::reconcile;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::update::{changed_request, changed_spec};
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET, Refusal, Size,
     TresChanges, annotation, compat_rules,
 };
+use crate::{Errno, GresRequest};
 
 impl Cluster {
     /// The request that a job would have after an update.
@@ -34,6 +36,15 @@ impl Cluster {
         let mut spec = changed_request(job, self.submitted_request(job).into_owned(), changes);
         if changes.qos.is_some() {
             self.expand_qos(&mut spec)?;
+        }
+        let derives_nodes = |it: &GresRequest| it.per_job > 0 && it.per_node > 0;
+        if changes.tres != TresChanges::default()
+            && spec.size.nodes_max.or(spec.size.tasks).is_none()
+            && self.version() >= CLUSTER_VERSION_DETAILS
+            && super::gres_requests(&spec).iter().any(derives_nodes)
+        {
+            let text = "counts per job and per node need NumNodes";
+            return Err(Refusal::new(Errno::InvalidGres, text));
         }
         if follow_counts(&mut spec, changes)? {
             follow_nodes(&mut spec.size, changes);

@@ -152,22 +152,35 @@ impl<'a> Evaluator<'_, 'a> {
                 continue;
             }
             for entry in entries.iter().filter(|it| !it.view.spec.requests.is_attracted()) {
-                // Only a lack of nodes or the partition's own rules lead to the next entry.
-                let is_over_limit = match self.meets_partition_limits(entry, false) {
-                    true => {
-                        self.select(entry, entry.view.requested_time(), &self.in_service())
-                            == Failure::Limit
-                    }
-                    false => {
-                        self.jobs[entry.job].reason == Reason::PartitionTimeLimit
-                            && !self.meets_job_limits(entry, entry.view.requested_time())
-                    }
-                };
-                if is_over_limit {
+                if self.refuses_at_once(entry) {
                     break;
                 }
             }
         }
+    }
+
+    /// Only busy nodes or the partition's own rules lead to the next entry (`_select_nodes_base`).
+    fn refuses_at_once(&mut self, entry: &Entry<'_>) -> bool {
+        let is_admitted = self.meets_partition_limits(entry, false);
+        let objection = self.jobs[entry.job].reason;
+        if !is_admitted && objection != Reason::PartitionTimeLimit {
+            return false;
+        }
+        let failure = self.select(entry, entry.view.requested_time(), &self.in_service());
+        let traces = &mut self.jobs[entry.job];
+        let is_final = match (failure, traces.reason) {
+            (Failure::Limit, limit) => is_admitted || !limit.follows_selection(),
+            (Failure::Other, Reason::Licenses) => is_admitted,
+            (Failure::Other, Reason::RequiredNodeNotAvailable) => {
+                let (now, conf) = (self.pass.snapshot.now, &entry.partition.conf);
+                !self.cluster.is_cluster_reserved(now, &entry.view.spec, conf)
+            }
+            _ => false,
+        };
+        if !is_admitted && !is_final {
+            traces.set(objection);
+        }
+        is_final
     }
 
     /// Whether `other` competes with a job in any of its partitions, and wins (`_top_priority`).

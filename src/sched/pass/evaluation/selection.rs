@@ -297,7 +297,12 @@ impl<'p> Evaluator<'p, '_> {
             pass.snapshot.room.ranks.is_off()
                 && (node.whole_node_taken || entry.demand.needs.whole_node && node.jobs > 0)
         };
-        let busy = allowed.iter().filter(is_busy).count();
+        // A partly reserved node is not offered to an exclusive job.
+        let parts = bounds.availability(&pass.snapshot.parts, None);
+        let is_offered = |at: &&usize| {
+            !entry.demand.needs.whole_node || !parts.contains_key(&pass.nodes[**at].name)
+        };
+        let busy = allowed.iter().filter(is_offered).filter(is_busy).count();
         let demand = &pass.fenced(
             std::slice::from_ref(&entry.demand),
             entry.partition,

@@ -417,7 +417,20 @@ def _is_signal_beside_pending_tasks(at: Moment, found: Difference) -> bool:
     return has_pending and is_repeated
 
 
+def _is_description_of_last_try(at: Moment, found: Difference) -> bool:
+    is_kept = at.before.of("job", found.record)[0].get("Reason") == found.expected
+    return is_kept and all(
+        it.startswith("ReqNodeNotAvail,") for it in (found.expected, found.actual)
+    )
+
+
 RULES = (
+    Rule(
+        "description-of-last-try",
+        "The description of `ReqNodeNotAvail`",
+        r"job\.Reason",
+        _is_description_of_last_try,
+    ),
     Rule(
         "signal-beside-pending-tasks",
         "`scancel --signal` for a running task of an array that has pending tasks",
@@ -693,7 +706,7 @@ RULES = (
     ),
     Rule(
         "reason-of-later-task",
-        "`ReqNodeNotAvail` of an array's later tasks",
+        "`ReqNodeNotAvail`, or an access list as the reason, of an array's later tasks",
         r"job\.Reason",
         lambda _, found: "_" in found.record and found.actual.startswith(f"{found.expected},_"),
     ),

@@ -200,7 +200,37 @@ def _is_allocated_during_boot(at: Moment, found: Difference) -> bool:
     return waits and bool(has_restarted) and (is_there or is_requeued)
 
 
+def _is_drained_again(at: Moment, found: Difference) -> bool:
+    slurm, flurm = at.after.of("node", found.record)
+    is_resumed = at.runs(rf"NodeName={found.record} State=(RESUME|UNDRAIN|IDLE)")
+    has_new_failure = at.failed_prologs() or "DRAIN" in flags(flurm)
+    is_drained = slurm.get("Reason", "").startswith("Prolog error") and "DRAIN" in flags(slurm)
+    return bool(is_resumed) and is_drained and not has_new_failure
+
+
+def _is_reason_lost_to_refusal(at: Moment, found: Difference) -> bool:
+    is_refused = any(
+        key not in at.before.slurm and "Invalid node state transition" in record.get("output", "")
+        for key, record in at.after.slurm.items()
+    )
+    is_kept = at.before.of("node", found.record)[1].get("Reason") == found.actual
+    return is_refused and is_kept and found.expected == ABSENT
+
+
 RULES = (
+    Rule(
+        "reason-lost-to-refusal",
+        "An invalid change of a node's state",
+        r"node\.Reason",
+        _is_reason_lost_to_refusal,
+    ),
+    Rule(
+        "drained-again",
+        "A node is resumed after its `Prolog` has failed for a job that had ended",
+        r"node\.State",
+        _is_drained_again,
+        ends=True,
+    ),
     Rule(
         "allocated-during-boot",
         "A new job needs a node that has been booting since before a restart or reconfiguration",

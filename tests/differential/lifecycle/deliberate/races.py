@@ -3,7 +3,7 @@
 import re
 
 from ...sequences.compare import ABSENT, Difference
-from .moment import Moment, Rule, flags, job_in, lines_only_in, nodes
+from .moment import ACTIVE, Moment, Rule, flags, job_in, lines_only_in, nodes
 
 _TERMINATION_LINE = re.compile(
     r".*error: \*+ STEP \S+ ON \w+ CANCELLED AT \S+ DUE (to SIGNAL Killed|TO TASK FAILURE) \*+"
@@ -195,7 +195,19 @@ def _is_script_after_deferred_failure(at: Moment, found: Difference) -> bool:
     return is_deferred and is_cancelled and is_only_on_slurm
 
 
+def _is_hangup_after_revocation(at: Moment, found: Difference) -> bool:
+    had_ended = all(it.get("JobState") not in ACTIVE for it in at.before.of("job", found.record))
+    is_hung_up = at.runs(f"kill {found.record} HUP")
+    return bool(is_hung_up) and had_ended and {found.expected, found.actual} == {"0", "1"}
+
+
 RULES = (
+    Rule(
+        "hangup-after-revocation",
+        "The status of a salloc that is hung up after its job has ended",
+        r"salloc\.status",
+        _is_hangup_after_revocation,
+    ),
     Rule(
         "script-after-deferred-failure",
         "`Prolog` fails under `DeferBatch`, for a job on several nodes that cannot be requeued",

@@ -1,5 +1,7 @@
 """Rules for accounting records and permissions."""
 
+import re
+
 from ..compare import Difference, submission
 from .moment import Moment
 from .rule import EVERY_RECORD, Rule, matching
@@ -22,13 +24,15 @@ def _updated_reservation(at: Moment) -> set[str]:
     return {
         job.submission
         for job in at.jobs()
-        if job.slurm["JobState"] == "PENDING"
+        if job.slurm["JobState"] in ("PENDING", "FAILED")
         and at.runs(rf"scontrol update ReservationName={job.slurm.get('Reservation', '-')} ")
     }
 
 
 def _is_repeated_line(found: Difference) -> bool:
-    is_missing = matching(r"(sacct|dbjson-jobs)\.exists", "PENDING.*|present", r"\(absent\)")
+    is_missing = matching(
+        r"(refused-)?(sacct|dbjson-jobs)\.exists", "(PENDING|FAILED).*|present", r"\(absent\)"
+    )
     return "#" in found.record and is_missing(found)
 
 
@@ -78,7 +82,57 @@ def _is_denied_only_by_flurm(found: Difference) -> bool:
     return status(found) or matching(r".*\.stderr", "|Job is pending.*", denial)(found)
 
 
+def _billing_of_requeued_job(at: Moment) -> set[str]:
+    def without_billing(text: str) -> str:
+        return re.sub(r"billing=\d+", "", text)
+
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.before.get("JobState") == "PENDING"
+        and job.slurm["Restarts"] != "0"
+        and len(set(map(without_billing, job.values("AllocTRES")))) == 1
+    }
+
+
+def _own_association_of_coordinator(at: Moment) -> set[str]:
+    user = at.commands[-1].partition(":")[0]
+    is_own = at.runs(rf"modify user {user} (where \S+ )?set (DefaultQOS=\w+|Fairshare=parent)$")
+    is_case = is_own and at.has_run(rf"add coordinator .*Names={user}\b")
+    return {EVERY_RECORD} if is_case and "permission denied" in at.slurm.errors else set()
+
+
+def _reason_left_by_backfill(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.updated_jobs(r"\w+")
+        if job.before.get("Reason") == "PartitionTimeLimit" and job.slurm["TimeMin"] != "N/A"
+    }
+
+
 RULES = (
+    Rule(
+        "reason-left-by-backfill",
+        "`Reason` in `sacct` of an updated job with `--time-min` beyond `MaxTime` and a limit",
+        _reason_left_by_backfill,
+        matching(
+            r"sacct\.Reason|dbjson-jobs\.state\.reason", "(Assoc|QOS).*", "PartitionTimeLimit"
+        ),
+    ),
+    Rule(
+        "own-association-of-coordinator",
+        "A coordinator modifies their own association in another's account",
+        _own_association_of_coordinator,
+        matching(r"sacctmgr-modify\.(status|stderr)"),
+        ends=True,
+    ),
+    Rule(
+        "billing-of-requeued-job",
+        "Billing of a requeued job that gets another size or partition",
+        _billing_of_requeued_job,
+        matching(r"job\.AllocTRES"),
+        ends=True,
+    ),
     Rule(
         "coordinator-without-account",
         "A coordinator changes a job that has no account",

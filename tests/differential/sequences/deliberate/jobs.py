@@ -22,9 +22,12 @@ def _split_by_refused_update(at: Moment) -> set[str]:
         and not (at.slurm.succeeded or at.flurm.succeeded)
         and re.search("Invalid user id|only allowed on ArrayJobId", at.slurm.errors)
     )
-    is_split = flurm == before and len(slurm) > len(before)
-    are_pending = all(at.slurm.jobs[name]["JobState"] == "PENDING" for name in slurm - before)
-    return {own} if is_refused and is_split and are_pending else set()
+    is_split = (flurm == before or own in dict(running_only_on(at.flurm, at.slurm))) and len(
+        slurm
+    ) > len(before)
+    # A task with its own record goes before the rest of its array, so it may have started.
+    states = {at.slurm.jobs[name]["JobState"] for name in slurm - before}
+    return {own} if is_refused and is_split and states <= {"PENDING", "RUNNING"} else set()
 
 
 def _partly_applied_update(at: Moment) -> set[str]:
@@ -33,7 +36,9 @@ def _partly_applied_update(at: Moment) -> set[str]:
         for job in at.jobs()
         if at.runs(rf'(update JobId=|POST \S+/job/){job.submission}(?!\d).*( NumTasks=|"tasks")')
         and not (at.slurm.succeeded or at.flurm.succeeded)
-        and job.slurm.get("NumCPUs") != job.flurm.get("NumCPUs") == job.before.get("NumCPUs")
+        and job.slurm.get("NumCPUs") != job.flurm.get("NumCPUs")
+        # The update may have given the task its record.
+        and job.flurm.get("NumCPUs") == (job.before or job.flurm).get("NumCPUs")
     }
 
 
@@ -200,7 +205,9 @@ def _new_node_count(at: Moment) -> set[str]:
 
 
 def _differs_in_gpus(found: Difference) -> bool:
-    slurm, flurm = (re.sub(r"(gres/[^=]+)=\d+", r"\1", it) for it in (found.expected, found.actual))
+    slurm, flurm = (
+        re.sub(r"(gres/[^=]+|billing)=\d+", r"\1", it) for it in (found.expected, found.actual)
+    )
     return bool(re.search(r"ReqTRES|tres_req_str|tres\.requested", found.field)) and slurm == flurm
 
 
@@ -233,7 +240,8 @@ def _cancelled_with_dependency(at: Moment) -> set[str]:
 def _after_with_delay(at: Moment, is_case: Callable[[Record], bool]) -> set[str]:
     """The jobs that only Slurm keeps waiting for `after:ID+MIN` on a job of the case."""
     found = set()
-    for own, _ in running_only_on(at.flurm, at.slurm):
+    released = {job.submission for job in at.jobs() if job.flurm.get("Dependency") == "(null)"}
+    for own in released | dict(running_only_on(at.flurm, at.slurm)).keys():
         for job in at.slurm.jobs_of(own, "PENDING"):
             target = re.fullmatch(r"after:(J\d+)\S*\+\d+\(unfulfilled\)", job.get("Dependency", ""))
             records = at.slurm.jobs.items() if target else ()
@@ -291,7 +299,40 @@ def _lost_node(at: Moment) -> set[str]:
     return {job.submission for job in at.jobs() if down and job.before.get("BatchHost") == down[1]}
 
 
+def _later_task_with_invalid_qos(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.values("Reason") == ("InvalidQOS", "InvalidQOS")
+        and sum(it["Reason"] == "InvalidQOS" for it in at.slurm.jobs_of(job.submission, "PENDING"))
+        > 1
+    }
+
+
+def _released_while_suspended(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.runs(rf"scontrol release {job.submission}(?!\d)")
+        and job.values("JobState") == ("SUSPENDED", "SUSPENDED")
+    }
+
+
 RULES = (
+    Rule(
+        "released-while-suspended",
+        "An operator releases a job under `scontrol suspend`",
+        _released_while_suspended,
+        matching(r"job\.Priority", r"[1-9]\d*", "0"),
+        ends=True,
+    ),
+    Rule(
+        "later-task-with-invalid-qos",
+        "The pending records of an array that has lost its QOS, after the first",
+        _later_task_with_invalid_qos,
+        matching(r"job\.EligibleTime", r"\d.*", "Unknown"),
+        ends=True,
+    ),
     Rule(
         "report-from-down-node",
         "`ExitCode` of a step on a responding node that is set DOWN or forced off",
@@ -314,14 +355,14 @@ RULES = (
         "after-cancelled-array",
         "`after` on an array that was cancelled with pending tasks",
         _after_cancelled_array,
-        matching(r"job\.(exists|JobState)"),
+        matching(r"job\.(exists|JobState|Dependency)"),
         ends=True,
     ),
     Rule(
         "after-requeued-job",
         "`after:ID+MIN` when that job is requeued during the delay",
         _after_requeued_job,
-        matching(r"job\.(exists|JobState)"),
+        matching(r"job\.(exists|JobState|Dependency)"),
         ends=True,
     ),
     Rule(
@@ -377,7 +418,7 @@ RULES = (
         "An update of pending array tasks by a user without the right,"
         " or of their `ArrayTaskThrottle`",
         _split_by_refused_update,
-        matching(r"job\.exists"),
+        matching(r"job\.(exists|JobState)"),
         ends=True,
     ),
     Rule(

@@ -6,6 +6,9 @@ from ..compare import Difference, submission
 from .moment import Job, Moment, Site, running_only_on
 from .rule import EVERY_RECORD, Rule, has_more_running_minutes, matching, share_one_reason
 
+_RUNNING_MINUTES = (
+    "Running minutes after `EndTime=`, a resize, a new `UsageFactor` or some changes of `TimeLimit`"
+)
 _SPENT_USAGE = r"(Assoc|QOS)Grp(Wall|(?!\w*Run)\w+Minutes)\w*"
 
 
@@ -160,7 +163,58 @@ def _default_qos_of_new_parent(at: Moment) -> set[str]:
     }
 
 
+def _resized_or_limited_while_suspended(at: Moment) -> set[str]:
+    is_resized = any(
+        job.slurm.get("ResizeTime") != job.before.get("ResizeTime") for job in at.jobs()
+    )
+    is_suspended = any(
+        job.before.get("JobState") == "SUSPENDED" for job in at.updated_jobs("TimeLimit")
+    )
+    return {EVERY_RECORD} if is_resized or is_suspended else set()
+
+
+def _spent_under_basic_priority(at: Moment) -> set[str]:
+    """As above, where only FLURM names the limit as a reason, or refuses an allocation."""
+
+    def is_spent(site: Site, own: str) -> bool:
+        return any(re.fullmatch(_SPENT_USAGE, it["Reason"]) for it in site.jobs_of(own, "PENDING"))
+
+    if not at.has_setting("PriorityType=priority/basic"):
+        return set()
+    is_refused = (
+        at.runs("salloc .*--immediate")
+        and at.has_run("sacctmgr .* Grp(TRESMins|Wall)=")
+        and at.slurm.succeeded
+        and "violates accounting/QOS policy" in at.flurm.errors
+    )
+    started = dict(running_only_on(at.slurm, at.flurm))
+    return (
+        {EVERY_RECORD}
+        if is_refused
+        else {
+            own
+            for own in map(submission, at.flurm.jobs)
+            if is_spent(at.flurm, own)
+            and (own in started or not is_spent(at.slurm, own))
+            and own not in _usage_under_basic_priority(at)
+        }
+    )
+
+
 RULES = (
+    Rule(
+        "spent-under-basic-priority",
+        "`GrpTRESMins` or `GrpWall` with `priority/basic`",
+        _spent_under_basic_priority,
+        matching(r"job\.(exists|Reason)|salloc\.(status|stderr)"),
+        ends=True,
+    ),
+    Rule(
+        "minutes-after-resize-or-suspension",
+        _RUNNING_MINUTES,
+        _resized_or_limited_while_suspended,
+        matching(r"sshare\.TRESRunMins\..*"),
+    ),
     Rule(
         "default-qos-of-new-parent",
         "`DefaultQOS` after an account gets another parent",
@@ -184,15 +238,13 @@ RULES = (
     ),
     Rule(
         "minutes-after-passed-limit",
-        "Running minutes after `EndTime=`, a `TimeLimit=` that has passed, a resize"
-        " or a new `UsageFactor`",
+        _RUNNING_MINUTES,
         _cut_below_run_time,
         has_more_running_minutes,
     ),
     Rule(
         "minutes-after-earlier-end",
-        "Running minutes after `EndTime=`, a `TimeLimit=` that has passed, a resize"
-        " or a new `UsageFactor`",
+        _RUNNING_MINUTES,
         _end_brought_forward,
         _has_fewer_running_minutes,
     ),

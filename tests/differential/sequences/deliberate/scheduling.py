@@ -85,7 +85,9 @@ def _expired_grace_time(at: Moment) -> set[str]:
     return {
         job.submission
         for job in at.jobs()
-        if job.flurm.get("PreemptTime", "None") == job.before.get("PreemptTime") != "None"
+        if job.flurm.get("PreemptTime", "None") != "None"
+        and job.before.get("PreemptTime") in ("None", job.flurm["PreemptTime"])
+        and job.flurm["PreemptTime"] < job.slurm["PreemptTime"]
         and job.slurm["PreemptTime"] in (job.before["EndTime"], job.slurm["EndTime"])
     }
 
@@ -94,11 +96,12 @@ def _oblivious_usage(at: Moment) -> set[str]:
     if not at.has_setting(r"PriorityFlags=.*DEPTH_OBLIVIOUS"):
         return set()
     slurm, flurm = (side.records("sshare", "sshare") for side in (at.slurm, at.flurm))
+    has_user_below_account = at.has_run(r"add user \w+ Account=science|account .*Fairshare=parent")
     users = {
         name: (row["Account"].strip(), row["User"])
         for name, row in slurm.items()
-        if row["User"]
-        and name in flurm
+        if name in flurm
+        and (row["User"] or has_user_below_account)
         and row["RawUsage"] == flurm[name]["RawUsage"]
         and row["EffectvUsage"] != flurm[name]["EffectvUsage"]
     }
@@ -139,7 +142,7 @@ def _later_task_without_description(at: Moment) -> set[str]:
     return {
         job.submission
         for job in at.jobs()
-        if job.slurm["Reason"] == "ReqNodeNotAvail"
+        if job.slurm["Reason"] in ("ReqNodeNotAvail", "AccountNotAllowed", "QOSNotAllowed")
         and any(
             it["Reason"] == job.flurm["Reason"]
             for it in at.slurm.jobs_of(job.submission, "PENDING")
@@ -148,8 +151,9 @@ def _later_task_without_description(at: Moment) -> set[str]:
 
 
 def _is_added_description(found: Difference) -> bool:
-    reason = matching(r"job\.Reason", "ReqNodeNotAvail", "ReqNodeNotAvail,.+")
-    in_json = matching(r"json-jobs\.state_description", "", "ReqNodeNotAvail,.+")
+    description = "(ReqNodeNotAvail,|uid.\\d|Job's.QOS).+"
+    reason = matching(r"job\.Reason", r"ReqNodeNotAvail|\w+NotAllowed", description)
+    in_json = matching(r"json-jobs\.state_description", "", description)
     return reason(found) or in_json(found)
 
 
@@ -243,7 +247,108 @@ def _nodes(job: Record) -> set[int]:
     return {node for first, last in ranges for node in range(int(first), int(last or first) + 1)}
 
 
+def _suspended_across_partitions(at: Moment) -> set[str]:
+    """Only FLURM has suspended a job for a new one of another partition."""
+    started = [
+        job.slurm
+        for job in at.jobs()
+        if job.values("JobState") == ("RUNNING", "RUNNING")
+        and job.before.get("JobState") != "RUNNING"
+    ]
+    return {
+        job.submission
+        for job in at.jobs()
+        if at.has_setting("PreemptType=preempt/qos")
+        and job.values("JobState") == ("RUNNING", "SUSPENDED")
+        and any(
+            it["Partition"] != job.slurm["Partition"] and _nodes(it) & _nodes(job.slurm)
+            for it in started
+        )
+    }
+
+
+def _ordered_by_last_qos(at: Moment) -> set[str]:
+    """Of two waiting jobs, each side has started another, and one of them has a list of QOS."""
+    sides = (running_only_on(at.slurm, at.flurm), running_only_on(at.flurm, at.slurm))
+    slurm, flurm = (dict(side).keys() for side in sides)
+    has_list = any(
+        "," in job["QOS"]
+        for name, job in at.slurm.before.items()
+        if submission(name) in slurm | flurm
+    )
+    is_case = at.has_setting("PreemptType=preempt/qos") and slurm and flurm and has_list
+    return slurm | flurm if is_case else set()
+
+
+def _started_by_move(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.updated_jobs("(Partition|QOS|Account)")
+        if at.has_setting("PriorityWeightAge=")
+        and job.before.get("JobState") == "PENDING"
+        and job.values("JobState") == ("RUNNING", "RUNNING")
+    }
+
+
+def _has_more_priority(found: Difference) -> bool:
+    is_priority = matching(r"job\.Priority|json-jobs\.priority", r"\d+", r"\d+")
+    return is_priority(found) and int(found.expected) < int(found.actual)
+
+
+def _description_of_last_try(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.before.get("Reason") == job.slurm["Reason"] != job.flurm["Reason"]
+        and all(it.startswith("ReqNodeNotAvail,") for it in job.values("Reason"))
+    }
+
+
+def _below_throttle(at: Moment) -> set[str]:
+    return {
+        job.submission
+        for job in at.jobs()
+        if job.before.get("Reason") == "JobArrayTaskLimit"
+        and len(at.slurm.jobs_of(job.submission, "RUNNING"))
+        < int(job.slurm.get("ArrayTaskThrottle", "0"))
+    }
+
+
 RULES = (
+    Rule(
+        "below-throttle",
+        "`Reason` of an array that is no longer at its throttle, behind a waiting job",
+        _below_throttle,
+        matching(r"job\.Reason|json-jobs\.state_reason", "JobArrayTaskLimit", "Priority"),
+    ),
+    Rule(
+        "description-of-last-try",
+        "The description of `ReqNodeNotAvail`",
+        _description_of_last_try,
+        matching(
+            r"job\.Reason|json-jobs\.state_description", "ReqNodeNotAvail,.*", "ReqNodeNotAvail,.*"
+        ),
+    ),
+    Rule(
+        "started-by-move",
+        "Priorities, `sshare` and usage decay",
+        _started_by_move,
+        _has_more_priority,
+    ),
+    Rule(
+        "ordered-by-last-qos",
+        "A job whose QOS list has an entry that preempts",
+        _ordered_by_last_qos,
+        matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
+    Rule(
+        "suspended-across-partitions",
+        "`SUSPEND` by QOS, or `GANG` without `OverSubscribe`, in overlapping partitions",
+        _suspended_across_partitions,
+        matching(r"job\.JobState"),
+        ends=True,
+    ),
     Rule(
         "gang-across-partitions",
         "`SUSPEND` by QOS, or `GANG` without `OverSubscribe`, in overlapping partitions",
@@ -293,7 +398,7 @@ RULES = (
     ),
     Rule(
         "later-task-without-description",
-        "`ReqNodeNotAvail` of an array's later tasks",
+        "`ReqNodeNotAvail`, or an access list as the reason, of an array's later tasks",
         _later_task_without_description,
         _is_added_description,
     ),
@@ -344,7 +449,7 @@ RULES = (
     ),
     Rule(
         "oblivious-usage",
-        "A user's `EffectvUsage` under `DEPTH_OBLIVIOUS`",
+        "`EffectvUsage` of a user, or an account beside users, under `DEPTH_OBLIVIOUS`",
         _oblivious_usage,
         matching(
             r"sshare\.(EffectvUsage|FairShare)|sprio\.(PRIORITY|FAIRSHARE)'?"

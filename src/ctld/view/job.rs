@@ -163,7 +163,11 @@ impl ViewContext<'_> {
             Reason::HeldUser
                 if job.dependency_reason(self.now) == Some(Reason::DependencyNeverSatisfied) =>
             {
-                Reason::HeldAdmin
+                // Without a user who has cancelled it, the dependency has.
+                match job.base.is_terminal() && job.ended_by.is_none() {
+                    true => Reason::DependencyNeverSatisfied,
+                    false => Reason::HeldAdmin,
+                }
             }
             // The scheduler replaces the cause of a requeue, but does not look at a held job.
             Reason::NodeDown if job.base == JobBase::Pending => match job.hold {

@@ -28,7 +28,10 @@ impl ViewContext<'_> {
             ),
             (job_flags::MAGNETIC, job.spec.requests.is_attracted() && job.allocation.is_some()),
             (job_flags::ACCRUE_OVER, has_accrued && job.base != JobBase::Pending),
-            (job_flags::WAS_RUNNING, matches!(job.base, JobBase::Running | JobBase::Suspended)),
+            (
+                job_flags::WAS_RUNNING,
+                matches!(job.base, JobBase::Running | JobBase::Suspended) && job.resized.is_none(),
+            ),
             (
                 job_flags::DEPENDENT,
                 info.dependency.is_some()

@@ -66,9 +66,10 @@ impl Cluster {
         if stays || by.privileged || !self.enforces_limits() {
             return Ok(());
         }
+        let before = job.under_qos(job.last_tried().1);
         let violates =
             |spec| self.validate_limits(spec, changes.time_limit, Occasion::Update(tasks)).is_err();
-        if violates(spec) && !violates(&job.spec) {
+        if violates(spec) && !violates(&before.spec) {
             return Err(Errno::AccountingPolicy.into());
         }
         // Slurm checks the CPU count only if the update has one.

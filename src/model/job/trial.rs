@@ -61,6 +61,22 @@ impl Cluster {
         Some(usage.of_job(spec, partition, spec.time_limit).before_selection(false)?.reason)
     }
 
+    /// The first limit that a request exceeds with its estimated TRES. On a large cluster, other jobs
+    /// do not count.
+    pub(crate) fn expected_limit(
+        &self,
+        at: Time,
+        spec: &JobSpec,
+        partition: &PartitionName,
+    ) -> Option<Reason> {
+        let is_cheap = self.enforces_limits() && self.associations().len() <= SUMMED_RECORDS_MAX;
+        let usage = is_cheap.then(|| self.usage_at_submission(at))?;
+        let limits = usage.of_job(spec, partition, spec.time_limit);
+        let on_tres = || limits.with(|| self.estimated_tres(spec), |_| true, true);
+        let found = limits.before_selection(false).or_else(|| limits.on_node_count());
+        Some(found.or_else(on_tres)?.reason)
+    }
+
     /// Tests a request that [`Self::would_accept`] has returned.
     pub fn test_submission(
         &self,
@@ -97,6 +113,11 @@ impl Cluster {
                     reason
                 }),
             };
+            if trial.verdict.is_err() && spec.immediate && limit.is_none() {
+                // Unlike a test, a real selection goes on to the limits on TRES.
+                let limit = self.expected_limit(at, spec, &conf.name);
+                trial.verdict = limit.map_or(trial.verdict, Ok);
+            }
             let Ok(reason) = trial.verdict else { continue };
             let clears_limit = trial.reason.is_limit() && self.version() >= CLUSTER_VERSION_DETAILS;
             if reason != Reason::PartitionConfig && (reason != Reason::None || clears_limit) {

@@ -4,6 +4,7 @@
 //! was tried last, and whether nodes were ever selected.
 
 use crate::PriorityCalculator;
+use crate::reservation_flags::FLEX;
 use crate::{JobSpec, PartitionConf};
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
@@ -111,7 +112,7 @@ impl Cluster {
             (seen.qos, seen.was_queued) = (qos_position(job), true);
             seen.was_placed |= job.spec.placed_cpus().is_some();
             let between = self.reason_between_passes(job);
-            reasons[1] = between.or_else(|| self.limit_of_last_qos(job)).unwrap_or_default();
+            reasons[1] = between.or_else(|| self.limit_of_last_qos(at, job)).unwrap_or_default();
         }
         seen.has_waited |= is_pending && job.reason != Reason::None;
         (seen.reason, seen.is_finished) = (job.reason, seen.is_finished || job.is_finished());
@@ -140,17 +141,25 @@ impl Cluster {
     }
 
     /// The reason that backfill leaves in a job with a QOS list, until the main scheduler runs.
-    fn limit_of_last_qos(&self, job: &Job) -> Option<Reason> {
-        let applies = self.version() >= CLUSTER_VERSION_DETAILS && job.reason == Reason::Priority;
+    pub(super) fn limit_of_last_qos(&self, at: Time, job: &Job) -> Option<Reason> {
+        let applies = self.version() >= CLUSTER_VERSION_DETAILS
+            && matches!(job.reason, Reason::Priority | Reason::Resources);
         job.spec.qos_list().filter(|_| applies)?;
-        let last = job.under_qos(job.spec.qos_choices().last());
-        self.limit_in_isolation(&last.spec, &job.partition)
+        self.expected_limit(at, &job.under_qos(job.spec.qos_choices().last()).spec, &job.partition)
+    }
+
+    /// The limit of a new array under its first QOS. The main scheduler tries no other.
+    fn limit_of_first_qos(&self, job: &Job) -> Option<Reason> {
+        let applies = self.version() >= CLUSTER_VERSION_DETAILS && job.array.is_some();
+        job.spec.qos_list().filter(|_| applies && job.eligible == Some(job.submit))?;
+        self.expected_limit(job.submit, &job.spec, &job.partition)
     }
 
     /// The reason that the test of a new job's choices leaves.
     fn reason_at_submission(&self, job: &Job) -> Reason {
         let lacks_nodes = self.lacks_usable_nodes(job);
-        if let Some(limit) = self.limit_before_shortening(job).filter(|_| !lacks_nodes) {
+        let limit = || self.limit_before_shortening(job).or_else(|| self.limit_of_first_qos(job));
+        if let Some(limit) = (!lacks_nodes).then(limit).flatten() {
             return limit;
         }
         let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
@@ -185,11 +194,7 @@ impl Cluster {
             return None;
         }
         let last = job.under_qos(job.spec.qos_choices().last());
-        let (spec, usage) = (&*last.spec, self.usage_at_submission(job.submit));
-        let limits = usage.of_job(spec, partition, spec.time_limit);
-        let on_tres = || limits.with(|| self.estimated_tres(spec), |_| true, true);
-        let found = limits.before_selection(false).or_else(|| limits.on_node_count());
-        Some(found.or_else(on_tres)?.reason)
+        self.expected_limit(job.submit, &last.spec, partition)
     }
 
     /// Whether a job's only partition has enough nodes, but too few of them in service.
@@ -212,13 +217,15 @@ impl Cluster {
             && job.spec.begin.is_none()
             && self.exceeds_own_limits(job, &job.partition)
         {
-            return seen.trial;
+            let is_hidden = !is_recorded(seen.trial) && self.version() >= CLUSTER_VERSION_DETAILS;
+            return if is_hidden { earlier } else { seen.trial };
         }
         // A job is tried in a magnetic reservation before that begins, and outside it first.
         let requests = &job.spec.requests;
         let magnet = requests.reservation.as_ref().filter(|_| requests.is_attracted());
         let has_waited = magnet
             .and_then(|name| self.reservations.get(name))
+            .filter(|it| !it.has(FLEX) || self.version() < CLUSTER_VERSION_DETAILS)
             .is_some_and(|it| it.start > job.submit || it.has(ALL_NODES));
         if has_waited && earlier == Reason::None { Reason::Reservation } else { earlier }
     }

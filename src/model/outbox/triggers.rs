@@ -104,6 +104,7 @@ impl Cluster {
             Some(job.reason)
                 .filter(|it| is_recorded(*it))
                 .or_else(|| self.reason_between_passes(job))
+                .or_else(|| self.limit_of_last_qos(at, job))
         };
         let delayed = (seen.split.take_if(|_| has_new_reason && job.reason != Reason::None))
             .filter(|since| at <= *since + ARRAY_REPORT_DELAY)

@@ -56,9 +56,12 @@ impl<'a> Pass<'a> {
                 before_reservation().or(found.filter(|_| is_tried()))
             }
             // A job joins the queue, where access lists apply, once its reservation has begun.
-            found @ Some(Reason::QosNotAllowed | Reason::AccountNotAllowed) => {
-                before_reservation().or(found)
-            }
+            found @ Some(
+                Reason::QosNotAllowed
+                | Reason::AccountNotAllowed
+                | Reason::PartitionTimeLimit
+                | Reason::PartitionNodeLimit,
+            ) => before_reservation().or(found),
             found => found.or_else(before_reservation),
         };
         if reason == Some(Reason::Reservation) && self.outlasts_reservation(job) {

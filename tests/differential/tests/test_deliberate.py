@@ -61,6 +61,7 @@ _RECORDS = "JobID|State\nJ1|PENDING\n"
 _LIMITED = "Reason=AssocMaxWallDurationPerJobLimit TimeLimit="
 _ONE_WAITS = _queue(_job(f"{_LIMITED}60", "J1_1"), _job(f"{_RUNS} TimeLimit=3", "J1_2"))
 _BOTH_WAIT = _queue(_job(f"{_LIMITED}60", "J1_1"), _job(f"{_LIMITED}3", "J1_2"))
+_PLANNED_TASKS = "SchedNodeList=n2 StartTime=Unknown ArrayJobId=J2 ArrayTaskId=1-2"
 _ON_N2 = f"{_RUNS} NodeList=n2"
 _SIGNALLED = (_job("JobState=FAILED", "J1_1"), _job("", "J1_2-3"))
 _PLANNED = _job("StartTime=2026-01-05T08:30:00", "J2")
@@ -719,6 +720,36 @@ _CASES = {
             "Reason=Priority ArrayTaskThrottle=1",
         ),
         (("Throttle=1", "Throttle=0"), ("=Priority", "=Resources")),
+    ),
+    "beside-planned-job": _Case(
+        (
+            _Step(
+                "alice: sbatch",
+                _queue(_job("Reason=Priority"), _job(_PLANNED_TASKS, "J2")),
+                _queue(_job(_ON_N2), _job(_PLANNED_TASKS, "J2")),
+            ),
+        ),
+        (("Id=1-2", "Id=1"), ("SchedNodeList=n2", "SchedNodeList=n1"), ("Priority", "Licenses")),
+    ),
+    "advanced-on-one-side": _Case(
+        (
+            _Step(
+                "root: wait 1",
+                _queue("ReservationName=r1 StartTime=05T08:04 Flags=DAILY\n"),
+                _queue("ReservationName=r1 StartTime=06T08:04 Flags=DAILY\n"),
+            ),
+        ),
+        (("DAILY", "FLEX"), ("06T08:04", "06T08:05")),
+    ),
+    "start-of-resized-entry": _Case(
+        (
+            _Step(
+                "root: wait 1",
+                _queue(_job("ResizeTime=08:02"), jobcomp="JobId=J1 StartTime=08:02\n"),
+                _queue(_job("ResizeTime=08:02"), jobcomp="JobId=J1 StartTime=08:01\n"),
+            ),
+        ),
+        (("ResizeTime", "SuspendTime"),),
     ),
 }
 

@@ -110,7 +110,17 @@ def _reason_left_by_backfill(at: Moment) -> set[str]:
     }
 
 
+def _resized(at: Moment) -> set[str]:
+    return {job.submission for job in at.jobs() if "ResizeTime" in job.slurm}
+
+
 RULES = (
+    Rule(
+        "start-of-resized-entry",
+        "`StartTime` of a `RESIZING` entry in the completion log",
+        _resized,
+        matching(r"jobcomp\.StartTime"),
+    ),
     Rule(
         "reason-left-by-backfill",
         "`Reason` in `sacct` of an updated job with `--time-min` beyond `MaxTime` and a limit",

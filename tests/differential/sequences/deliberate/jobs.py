@@ -283,8 +283,13 @@ def _held_and_moved_or_requeued(at: Moment) -> set[str]:
         job.submission
         for job in at.jobs()
         if at.runs(rf"(update JobId={job.submission}\S* Partition=|requeue {job.submission}\b)")
-        and job.before.get("Reason") == "JobHeldUser"
+        and (job.before.get("Reason") == "JobHeldUser" or job.before.get("Priority") == "0")
         and job.values("Reason") == ("JobHeldAdmin", "JobHeldUser")
+    } | {
+        job.submission
+        for job in at.jobs()
+        if at.runs(rf"scontrol u?hold {job.submission}\b")
+        and job.before.get("Reason") == "BadConstraints"
     }
 
 
@@ -341,7 +346,7 @@ RULES = (
     ),
     Rule(
         "held-and-moved-or-requeued",
-        "A held job gets a list of partitions, or is requeued after its cancellation",
+        "A held job gets a partition list, is requeued after its end, or had `BadConstraints`",
         _held_and_moved_or_requeued,
         _is_kind_of_hold,
     ),

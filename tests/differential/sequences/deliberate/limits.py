@@ -99,6 +99,9 @@ def _refused_under_zero_minutes(at: Moment) -> set[str]:
     )
     new = [job for name, job in at.slurm.jobs.items() if name not in at.slurm.before]
     has_no_time = any(job.get("TimeLimit") == "00:00:00" for job in new)
+    # With no time at all, Slurm goes on to select nodes.
+    if "node configuration is not available" in at.slurm.errors and _limit_of_zero_minutes(at):
+        return {EVERY_RECORD}
     return {EVERY_RECORD} if is_case and has_no_time else set()
 
 

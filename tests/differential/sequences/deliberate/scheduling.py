@@ -96,12 +96,12 @@ def _oblivious_usage(at: Moment) -> set[str]:
     if not at.has_setting(r"PriorityFlags=.*DEPTH_OBLIVIOUS"):
         return set()
     slurm, flurm = (side.records("sshare", "sshare") for side in (at.slurm, at.flurm))
-    has_user_below_account = at.has_run(r"add user \w+ Account=science|account .*Fairshare=parent")
+    has_user_beside_account = at.has_run(r"add user \w+ Account=science|Fairshare=parent")
     users = {
         name: (row["Account"].strip(), row["User"])
         for name, row in slurm.items()
         if name in flurm
-        and (row["User"] or has_user_below_account)
+        and (row["User"] or has_user_beside_account)
         and row["RawUsage"] == flurm[name]["RawUsage"]
         and row["EffectvUsage"] != flurm[name]["EffectvUsage"]
     }
@@ -314,7 +314,51 @@ def _below_throttle(at: Moment) -> set[str]:
     }
 
 
+def _beside_planned_job(at: Moment) -> set[str]:
+    """Only FLURM has started a job, on a node that Slurm has planned whole for a later one."""
+    planned = sorted(
+        (job for job in at.slurm.jobs.values() if job.get("SchedNodeList", "(null)") != "(null)"),
+        key=lambda job: job["StartTime"],
+    )
+    # The record of several tasks shows the plan of one.
+    later = [job for nth, job in enumerate(planned) if nth or "-" in job.get("ArrayTaskId", "")]
+    return {
+        own
+        for own, job in running_only_on(at.flurm, at.slurm)
+        if all(it["Reason"] == "Priority" for it in at.slurm.jobs_of(own, "PENDING"))
+        and any(
+            _nodes({"NodeList": it["SchedNodeList"]}) & _nodes(job)
+            for it in later
+            if it not in at.slurm.jobs_of(own, "PENDING")
+        )
+    }
+
+
+def _advanced_on_one_side(at: Moment) -> set[str]:
+    slurm, flurm = (side.records("scontrol", "reservation") for side in (at.slurm, at.flurm))
+    return {
+        name
+        for name in slurm.keys() & flurm.keys()
+        if "DAILY" in slurm[name].get("Flags", "")
+        and slurm[name]["StartTime"].partition("T")[2] == flurm[name]["StartTime"].partition("T")[2]
+    }
+
+
 RULES = (
+    Rule(
+        "advanced-on-one-side",
+        "A reservation begins or ends, or a node can replace its failed one",
+        _advanced_on_one_side,
+        matching(r"reservation\.StartTime"),
+        ends=True,
+    ),
+    Rule(
+        "beside-planned-job",
+        "Resources of a planned start",
+        _beside_planned_job,
+        matching(r"job\.(exists|JobState)"),
+        ends=True,
+    ),
     Rule(
         "below-throttle",
         "`Reason` of an array that is no longer at its throttle, behind a waiting job",

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::JobId;
 
 use crate::assoc::limits::Occasion;
@@ -66,7 +67,8 @@ impl Cluster {
         if stays || by.privileged || !self.enforces_limits() {
             return Ok(());
         }
-        let before = job.under_qos(job.last_tried().1);
+        let is_current = self.version() >= CLUSTER_VERSION_DETAILS;
+        let before = job.under_qos(job.last_tried().1.filter(|_| is_current));
         let violates =
             |spec| self.validate_limits(spec, changes.time_limit, Occasion::Update(tasks)).is_err();
         if violates(spec) && !violates(&before.spec) {

@@ -64,7 +64,10 @@ def _is_epilog_on_lost_node(at: Moment, found: Difference) -> bool:
         return False
     job, node = at.after.of("job", hook[1])[0], at.after.of("node", hook[2])[0]
     has_shrunk = "--no-kill" in at.submission(found.record) and hook[2] not in nodes(job)
-    has_ended_before = job.get("JobState") in _ENDED_BY_ITSELF and at.runs(f": boot {hook[2]}")
+    has_other_cause = (
+        job.get("JobState") in _ENDED_BY_ITSELF or job.get("FailedNode", hook[2]) != hook[2]
+    )
+    has_ended_before = has_other_cause and at.runs(f": boot {hook[2]}")
     return "DOWN" in flags(node) and bool(has_shrunk or has_ended_before)
 
 

@@ -129,10 +129,9 @@ def _is_end_reported_again(at: Moment, found: Difference) -> bool:
         is_saved = found.expected == "CANCELLED" and found.actual.startswith("CANCELLED by ")
     else:
         name = found.record.partition("#")[0].removesuffix("+0")
-        jobs = at.before.of("job", f"id({name})" if "+" in name else name)
+        code = at.before.of("job", f"id({name})" if "+" in name else name)[0].get("ExitCode", "")
         # The controller's own status 1 is not SIGHUP for sacct.
-        codes = (job.get("ExitCode", "") for job in jobs)
-        is_saved = all({"0:1": "1:0"}.get(code, code) == found.expected for code in codes)
+        is_saved = {"0:1": "1:0"}.get(code, code) == found.expected
     return is_saved and _is_changed_by_restart(at, found)
 
 
@@ -174,7 +173,7 @@ def _is_unconfirmed_on_down_node(at: Moment, found: Difference) -> bool:
     if not down:
         return False
     if found.field == "node.State":
-        return found.record == down[1] and found.actual == f"{found.expected}+COMPLETING"
+        return found.record == down[1] and found.actual.replace("+COMPLETING", "") == found.expected
     killed = (
         key[1]
         for key, record in at.after.flurm.items()
@@ -197,6 +196,10 @@ def _is_killed_before_launch(at: Moment, found: Difference) -> bool:
     is_waiting = any(hook.get("state") == "running" for hook in prologs)
     is_killed = any(re.search(rf"(scancel .*|kill ){job}\.\d", it) for it in at.commands)
     is_killed |= found.expected.startswith("TIMEOUT")
+    if found.field == "process.exists":
+        task = re.match(r"task (\S+):", found.record)
+        steps = at.before.of("step", task[1]) if task else ({},)
+        is_killed = all(step.get("State", "").startswith("TIMEOUT") for step in steps)
     return is_waiting and found.actual == ABSENT and is_killed
 
 
@@ -630,7 +633,7 @@ RULES = (
     Rule(
         "cancelled-during-prolog",
         "A step is killed or times out while it waits for `Prolog` or `SrunProlog`",
-        r"step\.exists",
+        r"(step|process)\.exists",
         _is_killed_before_launch,
         ends=True,
     ),

@@ -32,8 +32,8 @@ def _is_failed_launch(at: Moment, found: Difference) -> bool:
     job = job_in(found.record)
     if job not in map(job_in, at.failed_prologs()):
         return False
-    if found.field == "process.exists":
-        return found.record.startswith("task ") and found.actual == ABSENT
+    if found.field.endswith(".exists"):
+        return found.record.startswith(("task ", "TaskProlog ")) and found.actual == ABSENT
     if found.field.endswith(".ExitCode"):
         return {found.expected, found.actual} in ({"0:15", "0:54"}, {"0:9", "0:54"})
     if found.field == "sacct-step.State" and "CANCELLED" in (found.expected, found.actual):
@@ -270,7 +270,7 @@ RULES = (
     Rule(
         "failed-launch",
         "`Prolog` fails at the launch of a step",
-        r"job\.JobState|sacct\.State|sacct-step\.(State|ExitCode)|process\.exists",
+        r"job\.JobState|sacct\.State|sacct-step\.(State|ExitCode)|(process|hook)\.exists",
         _is_failed_launch,
         ends=True,
     ),

@@ -195,9 +195,11 @@ def _hook(site: _Site) -> list[str]:
     is_on_nodes = "Slurmctld" not in kind and "Srun" not in kind
     host = dice.pick(("*", *site.nodes)) if is_on_nodes else "*"
     action = dice.pick(("block", "1"))
+    # The change may release an earlier run, whose effects must not race with the next command.
+    user = "root" if any(f" hook {kind} " in it for it in site.due) else "setup"
     site.due.append(f"root: hook {kind} * {dice.pick((0, 0, 1)) if action == 'block' else 0}")
     trigger = _submit if "Prolog" in kind or not site.jobs else dice.pick((_end, _cancel))
-    return [f"setup: hook {kind} {host} {action}", *trigger(site)]
+    return [f"{user}: hook {kind} {host} {action}", *trigger(site)]
 
 
 def _node(site: _Site) -> list[str]:

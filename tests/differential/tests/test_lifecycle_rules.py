@@ -990,6 +990,27 @@ _CASES = {
         (("HUP", "TERM"), ("TIMEOUT", "RUNNING"), ("=1", "=2")),
         "salloc",
     ),
+    "other-batch-of-reboots": _Case(
+        "",
+        "root: wait 1",
+        "hook/RebootProgram_n[1-2] a=b",
+        "hook/RebootProgram_n1 a=b; hook/RebootProgram_n2 a=b",
+        (("_n2", "_n3"), ("Reboot", "Suspend")),
+    ),
+    "waiting-step-repeated": _Case(
+        "srun/J1.0 status=running",
+        "root: wait 1",
+        "srun/J1.0 status=running; step/J1.TBD State=PENDING; step/J1.TBD#2 State=PENDING",
+        "srun/J1.0 status=running; step/J1.TBD State=PENDING",
+        (("TBD", "0"), ("srun/J1.0 status=running", "srun/J1.0 a=b; srun/J1.1 a=b")),
+    ),
+    "new-job-on-booted-node": _Case(
+        "job/J1 JobState=PENDING; node/n1 State=IDLE",
+        "root: boot n1",
+        "job/J1 JobState=RUNNING NodeList=n1 Restarts=0",
+        "job/J1 JobState=PENDING NodeList= Restarts=1",
+        (("boot n1", "boot n2"), ("IDLE", "POWERED_DOWN"), ("Restarts=1", "Restarts=2")),
+    ),
 }
 
 

@@ -259,8 +259,9 @@ def _is_exit_after_suspension(at: Moment, found: Difference) -> bool:
 
 def _is_launch_after_end(at: Moment, found: Difference) -> bool:
     was_ended = at.before.of("job", job_in(found.record))[0].get("JobState") == "COMPLETING"
-    is_refused = (found.expected, found.actual) == ("running", "168")
-    return was_ended and is_refused and any(at.new_hooks("Prolog"))
+    has_failed = job_in(found.record) in map(job_in, at.failed_prologs())
+    is_refused = found.actual == ("168" if was_ended else "182" if has_failed else None)
+    return found.expected == "running" and is_refused and any(at.new_hooks("Prolog"))
 
 
 def _is_limit_from_backfill(at: Moment, found: Difference) -> bool:
@@ -427,7 +428,49 @@ def _is_description_of_last_try(at: Moment, found: Difference) -> bool:
     )
 
 
+def _is_waiting_step_repeated(at: Moment, found: Difference) -> bool:
+    first = re.fullmatch(r"(\S+\.TBD)#\d+", found.record)
+    clients = [
+        key for key in at.after.slurm if key[0] == "srun" and job_in(key[1]) == job_in(found.record)
+    ]
+    listed = [key for key in at.after.slurm if first and key[1].startswith(first[1])]
+    return len(listed) > len(clients) and found.actual == ABSENT and all(at.after.of(*listed[0]))
+
+
+def _is_new_job_on_booted_node(at: Moment, found: Difference) -> bool:
+    """A job has started during the command, before the boot of a node that any component has."""
+    booted, (slurm, flurm) = at.runs(r": boot (\w+)"), at.after.of("job", found.record)
+    own = (
+        job
+        for (kind, name), job in at.after.slurm.items()
+        if kind == "job" and job_in(name) == job_in(found.record)
+    )
+    if not booted or not any(booted[1] in nodes(job) for job in own):
+        return False
+    was_up = not flags(at.before.of("node", booted[1])[0]) & {
+        "POWERED_DOWN",
+        "POWERING_UP",
+        "REBOOT_ISSUED",
+    }
+    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
+    return was_up and was_pending and restarts(flurm) == restarts(slurm) + 1
+
+
 RULES = (
+    Rule(
+        "new-job-on-booted-node",
+        "A job on a node that boots unexpectedly and does not go DOWN, unless its script ran there",
+        r"job\.Restarts",
+        _is_new_job_on_booted_node,
+        ends=True,
+    ),
+    Rule(
+        "waiting-step-repeated",
+        "A waiting step in `squeue --steps`",
+        r"step\.exists",
+        _is_waiting_step_repeated,
+        ends=True,
+    ),
     Rule(
         "description-of-last-try",
         "The description of `ReqNodeNotAvail`",

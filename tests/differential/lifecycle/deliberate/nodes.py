@@ -175,15 +175,16 @@ def _is_forgotten_power_down(at: Moment, found: Difference) -> bool:
 
 
 def _is_other_batch_of_nodes(at: Moment, found: Difference) -> bool:
-    """The sides have powered up the same nodes, in different calls."""
+    """The sides have run a program for the same nodes, in different calls."""
+    program = found.record.partition(" ")[0]
 
-    def resumed(before: Records, after: Records) -> list[str]:
+    def arguments(before: Records, after: Records) -> list[str]:
         calls = (name.split() for kind, name in after.keys() - before.keys() if kind == "hook")
-        lists = (call[1] for call in calls if call[0] == "ResumeProgram")
+        lists = (call[1] for call in calls if call[0] == program)
         return sorted(name for text in lists for name in nodes({"NodeList": text}))
 
-    slurm, flurm = map(resumed, at.before, at.after)
-    return found.record.startswith("ResumeProgram ") and slurm == flurm
+    slurm, flurm = map(arguments, at.before, at.after)
+    return slurm == flurm
 
 
 def _is_allocated_during_boot(at: Moment, found: Difference) -> bool:
@@ -219,6 +220,15 @@ def _is_reason_lost_to_refusal(at: Moment, found: Difference) -> bool:
 
 RULES = (
     Rule(
+        "other-batch-of-reboots",
+        "`scontrol reboot` once the node is idle",
+        r"hook\.exists",
+        lambda at, found: (
+            found.record.startswith("RebootProgram ") and _is_other_batch_of_nodes(at, found)
+        ),
+        ends=True,
+    ),
+    Rule(
         "reason-lost-to-refusal",
         "An invalid change of a node's state",
         r"node\.Reason",
@@ -249,7 +259,9 @@ RULES = (
         "other-batch-of-nodes",
         "`ResumeProgram` for a job's nodes",
         r"hook\.exists",
-        _is_other_batch_of_nodes,
+        lambda at, found: (
+            found.record.startswith("ResumeProgram ") and _is_other_batch_of_nodes(at, found)
+        ),
         ends=True,
     ),
     Rule(

@@ -67,7 +67,11 @@ def _is_step_of_hung_up_salloc(at: Moment, found: Difference) -> bool:
     is_hung_up = at.runs(f"kill {job_in(found.record)} HUP")
     is_of_salloc = at.submission(found.record).split()[1] == "salloc"
     ends = {found.expected, found.actual}
-    return bool(is_hung_up) and is_of_salloc and ends in ({"137", "143"}, {"killed", "die 15"})
+    has_caught = any("TERM" in it.get("signals", "") for it in at.after.of("process", found.record))
+    is_signalled = ends in ({"137", "143"}, {"killed", "die 15"}) or (
+        has_caught and ends == {"killed", "exit 0"}
+    )
+    return bool(is_hung_up) and is_of_salloc and is_signalled
 
 
 def _is_status_of_hung_up_salloc(at: Moment, found: Difference) -> bool:

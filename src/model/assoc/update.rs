@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::JobId;
 
 use crate::assoc::limits::Occasion;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{Actor, Cluster, Errno, Job, JobChanges, JobSpec, Refusal};
 
 impl Cluster {

@@ -4,7 +4,6 @@
 //! at which nothing but the scheduler keeps it pending (`job_independent`). Its age counts from the
 //! first such time. If limits are enforced, a hold or a dependency resets the age.
 
-use crate::annotation;
 use flurm_base::{JobId, Time};
 
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
@@ -52,7 +51,7 @@ impl Cluster {
         self.settings.accounting.enforce & enforce::LIMITS != 0 && !self.accrues_always()
     }
 
-    fn accrues_always(&self) -> bool {
+    pub(super) fn accrues_always(&self) -> bool {
         let rules = self.settings.priority.as_ref();
         rules.is_some_and(|rules| rules.has(priority_flags::ACCRUE_ALWAYS))
     }
@@ -100,9 +99,7 @@ impl Cluster {
     pub fn accrue_time(&self, job: &Job, now: Time) -> Option<Time> {
         if self.accrues_always() {
             // A refused job has one only if it was counted against limits, which follows selection.
-            let is_unselected =
-                job.spec.immediate && job.spec.requests.has::<annotation::Unselected>();
-            let is_counted = self.enforces_limits() && !is_unselected;
+            let is_counted = self.enforces_limits() && job.accrue != Some(NOT_ACCRUING);
             return Some(job.submit).filter(|_| is_counted || !job.was_rejected());
         }
         // The scheduler sets it, and Slurm starts an allocation, or refuses a job, without that.
@@ -117,8 +114,8 @@ impl Cluster {
         job.accrues_since().filter(|_| !(self.resets_age() && (is_deferred || is_blocked)))
     }
 
-    /// Whether an array or a released job is in its first pass, before which the last of its partitions has kept it from
-    /// becoming eligible (`set_job_elig_time`). It gets no accrue time in that pass.
+    /// Whether an array or a released job is in its first pass, before which the last of its partitions
+    /// has kept it from becoming eligible (`set_job_elig_time`). It gets no accrue time in that pass.
     fn is_eligible_late(&self, at: Time, job: &Job) -> bool {
         let has_waited =
             matches!(job.reason, Reason::Resources | Reason::Priority | Reason::ArrayTaskLimit);

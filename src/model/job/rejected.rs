@@ -2,10 +2,11 @@
 //!
 //! As in Slurm, such a job gets an ID and a FAILED record, so that `sacct` shows the attempt.
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::{JobId, RequestKey};
 
 use crate::cluster::apply::Context;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::encoding::sentinels::NOT_ACCRUING;
 use crate::{Cluster, Errno, JobBase, JobSpec, Reason, Refusal, annotation};
 
 /// The errors of node selection. Any other refusal precedes the job's record.
@@ -58,15 +59,18 @@ impl Cluster {
                 Some(self.current_conditions(job, depends)).filter(|it| it.reason(at).is_some());
             self.change_job(at, id, |job, _| job.depends = open);
         }
+        let accrues_always = self.accrues_always();
         self.change_job(at, id, |job, _| {
+            job.accrue = None;
             // Slurm selects no nodes for an immediate job that is not the first.
             if job.spec.immediate && job.reason == Reason::Priority {
                 job.spec_mut().requests.mark::<annotation::Unselected>(true);
                 if is_current {
                     job.remove_annotation::<annotation::LastTried>();
+                    job.accrue = accrues_always.then_some(NOT_ACCRUING);
                 }
             }
-            (job.reason, job.exit_status, job.accrue) = (Reason::BadConstraints, 1, None);
+            (job.reason, job.exit_status) = (Reason::BadConstraints, 1);
             job.reason_text.clear();
             if job.spec.rejection().is_some() {
                 // The record names the last partition and QOS that were tried.

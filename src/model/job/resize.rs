@@ -1,9 +1,9 @@
 //! Changing the nodes or licenses of a running job, on request or after a node failure.
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::JobId;
 
 use crate::cluster::apply::{Context, Outcome};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::{end_shares, open_nodes};
 use crate::{
     Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Refusal, annotation,

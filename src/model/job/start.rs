@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::{BitSet, JobId, Time, planted};
 
 use crate::cluster::apply::Context;
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::priority::gang::Preempted;
 use crate::resources::cores::CoreRequest;
 use crate::shape::{allocation, request};

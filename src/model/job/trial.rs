@@ -5,15 +5,14 @@
 
 use std::borrow::Cow;
 
-use crate::Reservation;
-use crate::reservation_flags::MAINT;
 use flurm_base::Time;
 
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
+use crate::reservation_flags::MAINT;
 use crate::reservation_flags::{ALL_NODES, FLEX};
 use crate::{
     Cluster, Constraint, EnforcePartLimits, Errno, JobSpec, Limit, LimitUsage, Node, PartitionConf,
-    PartitionName, Reason, Refusal, Sharing,
+    PartitionName, Reason, Refusal, Reservation, Sharing,
 };
 
 /// Running jobs and associations up to which the test of a feasible job sums their usage.
@@ -61,8 +60,8 @@ impl Cluster {
         Some(usage.of_job(spec, partition, spec.time_limit).before_selection(false)?.reason)
     }
 
-    /// The first limit that a request exceeds with its estimated TRES. On a large cluster, other jobs
-    /// do not count.
+    /// The first limit that a request exceeds with its estimated TRES. Many running jobs are not
+    /// counted, and with many associations there is no result.
     pub(crate) fn expected_limit(
         &self,
         at: Time,

@@ -3,9 +3,9 @@
 //! The checks have the order of slurmctld's `_update_job`, so an update with several faults gets
 //! the same error. Limits are not checked: a job that exceeds one stays pending.
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::Time;
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
     Actor, Cluster, Errno, Hold, Job, JobBase, JobChanges, Limit, PriorityCalculator,
     PriorityChange, Reason, Refusal, TresChanges, prolog_flags,

@@ -3,17 +3,16 @@
 //! They show only in accounting: reasons that last for less than a pass, the entry of a QOS list that
 //! was tried last, and whether nodes were ever selected.
 
-use crate::PriorityCalculator;
-use crate::reservation_flags::FLEX;
-use crate::{JobSpec, PartitionConf};
 use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::reported::qos_position;
-use crate::Node;
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags::ALL_NODES;
-use crate::{Cluster, Hold, Job, JobBase, Memory, Reason};
+use crate::reservation_flags::FLEX;
+use crate::{
+    Cluster, Hold, Job, JobBase, JobSpec, Memory, Node, PartitionConf, PriorityCalculator, Reason,
+};
 
 /// The state of an attempt after the previous command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,11 +7,10 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use flurm_base::{JobId, Time};
-use flurm_conf::associations::Associations;
-use flurm_conf::associations::{Qos, qos_flags};
+use flurm_conf::associations::{Associations, Qos, qos_flags};
 
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Refusal, Start, annotation};
 
 /// Maximum length of a QOS list. A scheduling pass tries the job under each entry.

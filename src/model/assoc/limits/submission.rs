@@ -1,9 +1,9 @@
 //! The limits that refuse a submission or an update, and the time limit that they impose on a job
 //! without one (`acct_policy_validate`).
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use flurm_conf::associations::qos_flags;
 use std::cmp::Reverse;
+
+use flurm_conf::associations::qos_flags;
 
 use super::LimitUsage;
 use super::bounds::Kind::{
@@ -12,6 +12,7 @@ use super::bounds::Kind::{
     SubmitPerAccount, Wall,
 };
 use super::bounds::{Bound, Scope, Stage};
+use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Errno, JobSpec, Limit, Reason, Refusal};
 
 const SUBMISSION: Stage = Stage {

@@ -6,10 +6,9 @@ use super::gres_counts::reconcile;
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::update::{changed_request, changed_spec};
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobChanges, JobSpec, MEMORY_SET, Refusal, Size,
-    TresChanges, annotation, compat_rules,
+    CLUSTER_VERSION_LIMITS, Cluster, Errno, GresRequest, Job, JobBase, JobChanges, JobSpec,
+    MEMORY_SET, Refusal, Size, TresChanges, annotation, compat_rules,
 };
-use crate::{Errno, GresRequest};
 
 impl Cluster {
     /// The request that a job would have after an update.

@@ -3,7 +3,8 @@
 use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
 use flurm_model::{
-    Hold, Job, JobBase, JobSpec, Limit, Node, NodeAllocation, NodeName, Reason, Storage, annotation,
+    Cluster, Hold, Job, JobBase, JobSpec, Limit, Node, NodeAllocation, NodeFlags, NodeName, Reason,
+    Storage, annotation,
 };
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Release, StepId, Text, UnixTime};
@@ -48,7 +49,7 @@ impl ViewContext<'_> {
         self.put_placement(job, &mut info);
         self.put_choices(job, &mut info);
         self.put_shape(job, &request, &mut info);
-        put_completing_nodes(job, &mut info);
+        put_completing_counts(self.cluster, job, &mut info);
         put_files(job, self.script_spec(job), self.release, &mut info);
         crate::view::array::put_array(job, &mut info);
         info.gres_total = self.gres_total(job);
@@ -314,12 +315,21 @@ fn info_is_completing(job: &Job) -> bool {
     job.flags.has(flurm_model::JobFlags::COMPLETING)
 }
 
-/// A completing job counts the nodes that have yet to clean up, if there are any.
-fn put_completing_nodes(job: &Job, info: &mut JobInfo) {
+/// A completing job counts the nodes that have yet to clean up, and the CPUs of all nodes that are up,
+/// if there are any.
+fn put_completing_counts(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
     let shares =
         job.allocation.iter().filter(|_| info_is_completing(job)).flat_map(|all| &all.shares);
-    if let Ok(count @ 1..) = u32::try_from(shares.filter(|share| share.is_open()).count()) {
+    if let Ok(count @ 1..) = u32::try_from(shares.clone().filter(|it| it.is_open()).count()) {
         info.num_nodes = count;
+    }
+    let is_lost = |node: &Node| {
+        node.is_down() || node.flags.0 & (NodeFlags::POWERED_DOWN | NodeFlags::POWERING_UP) != 0
+    };
+    let lost = shares.filter(|share| cluster.node(&share.node).is_some_and(is_lost));
+    let lost = lost.map(|share| cluster.charged_cpus(share)).fold(0, u32::saturating_add);
+    if lost < info.num_cpus {
+        info.num_cpus -= lost;
     }
 }
 

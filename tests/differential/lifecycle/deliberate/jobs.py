@@ -258,7 +258,12 @@ def _is_exit_after_suspension(at: Moment, found: Difference) -> bool:
 
 
 def _is_launch_after_end(at: Moment, found: Difference) -> bool:
-    was_ended = at.before.of("job", job_in(found.record))[0].get("JobState") == "COMPLETING"
+    own = (
+        job
+        for key, job in at.before.slurm.items()
+        if key[0] == "job" and job_in(key[1]) == job_in(found.record)
+    )
+    was_ended = any(job.get("JobState") == "COMPLETING" for job in own)
     has_failed = job_in(found.record) in map(job_in, at.failed_prologs())
     is_refused = found.actual == ("168" if was_ended else "182" if has_failed else None)
     return found.expected == "running" and is_refused and any(at.new_hooks("Prolog"))

@@ -265,6 +265,8 @@ impl Cluster {
     }
 
     fn change_associations(&mut self, at: Time, changes: &AssociationChanges) {
+        let deleted = changes.qos.iter().filter(|(_, qos)| qos.is_none());
+        self.drop_broken_qos_lists(at, &deleted.map(|(name, _)| name.as_str()).collect());
         let earlier = self.settings.accounting.associations.clone();
         changes.apply_to(&mut self.settings.accounting);
         self.settings.replace_remote_licenses(&earlier.remote);
@@ -278,7 +280,7 @@ impl Cluster {
     pub(crate) fn follow_associations(&mut self, at: Time, earlier: &Associations) {
         self.move_usage(at, earlier);
         self.measure_license_deficits(&earlier.remote);
-        self.drop_broken_qos_lists(at, earlier);
+
         self.follow_limits(at, earlier);
         self.settle_accrual(at, None);
     }

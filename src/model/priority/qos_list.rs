@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time};
-use flurm_conf::associations::{Associations, Qos, qos_flags};
+use flurm_conf::associations::{Qos, qos_flags};
 
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Refusal, Start, annotation};
@@ -101,18 +101,20 @@ impl Cluster {
         Cow::Owned(Start { partition: partition.into(), ..start.clone() })
     }
 
-    /// Leaves a pending job only one entry of a list that has a deleted QOS, preferably the one that
-    /// was tried last. It becomes eligible anew (`job_fail_qos`).
-    pub(crate) fn drop_broken_qos_lists(&mut self, at: Time, earlier: &Associations) {
-        let exists = |name: &&str| self.qos(name).is_some();
-        if self.version() < CLUSTER_VERSION_DETAILS
-            || earlier.qos.iter().all(|qos| exists(&qos.name.as_str()))
-        {
+    /// Replaces a pending job's list that has a QOS about to be deleted by the last entry that it could
+    /// be queued under, even if that is the deleted one. The job becomes eligible anew (`job_fail_qos`).
+    pub(crate) fn drop_broken_qos_lists(&mut self, at: Time, deleted: &BTreeSet<&str>) {
+        if deleted.is_empty() || self.version() < CLUSTER_VERSION_DETAILS {
             return;
         }
         let remaining = |job: &Job| {
-            job.spec.qos_list().filter(|_| !job.spec.qos_choices().all(|name| exists(&name)))?;
-            let name = job.last_tried().1.into_iter().chain(job.spec.qos_choices()).find(exists)?;
+            job.spec.qos_list()?;
+            job.spec.qos_choices().find(|name| deleted.contains(name))?;
+            let is_within_limits = |name: &&str| {
+                self.expected_limit(at, &job.under_qos(Some(name)).spec, &job.partition).is_none()
+            };
+            let name =
+                job.spec.qos_choices().filter(is_within_limits).last().or(job.last_tried().1)?;
             Some((job.id, name.to_owned()))
         };
         for (id, name) in Vec::from_iter(self.pending().filter_map(remaining)) {

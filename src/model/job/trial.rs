@@ -35,6 +35,18 @@ pub struct Trial {
     pub reason: Reason,
 }
 
+impl Trial {
+    /// Takes the reason of the choice that has accepted the job, if any has.
+    fn conclude(&mut self, accepted: Option<Reason>) {
+        match accepted {
+            Some(down @ Reason::PartitionDown) => (self.verdict, self.reason) = (Ok(down), down),
+            Some(reason) => self.verdict = Ok(reason),
+            None if self.nodes.is_none() => self.reason = Reason::PartitionConfig,
+            None => {}
+        }
+    }
+}
+
 impl Cluster {
     /// Whether the test of a new job can afford to sum the usage of all running jobs.
     pub fn sums_usage_at_submission(&self) -> bool {
@@ -114,8 +126,7 @@ impl Cluster {
             };
             if trial.verdict.is_err() && spec.immediate && limit.is_none() {
                 // Unlike a test, a real selection goes on to the limits on TRES.
-                let limit = self.expected_limit(at, spec, &conf.name);
-                trial.verdict = limit.map_or(trial.verdict, Ok);
+                trial.verdict = self.expected_limit(at, spec, &conf.name).map_or(trial.verdict, Ok);
             }
             let Ok(reason) = trial.verdict else { continue };
             let clears_limit = trial.reason.is_limit() && self.version() >= CLUSTER_VERSION_DETAILS;
@@ -135,12 +146,7 @@ impl Cluster {
                 }
             }
         }
-        match accepted.or(is_down.then_some(Reason::PartitionDown)) {
-            Some(down @ Reason::PartitionDown) => (trial.verdict, trial.reason) = (Ok(down), down),
-            Some(reason) => trial.verdict = Ok(reason),
-            None if trial.nodes.is_none() => trial.reason = Reason::PartitionConfig,
-            None => {}
-        }
+        trial.conclude(accepted.or(is_down.then_some(Reason::PartitionDown)));
         if let (Ok(Reason::None), Some(conf), false) =
             (&trial.verdict, partitions.last(), spec.immediate)
         {

@@ -48,14 +48,7 @@ impl Cluster {
         if priority.is_none() {
             self.note_priority_before_update(at, &before);
         }
-        self.require_limit_check(at, &before);
-        if self.jobs[&id].spec.name != before.spec.name {
-            self.defer_singletons(id, &before.spec);
-        }
-        self.follow_time_limit(at, &before);
-        if effective.deadline.is_some() {
-            self.follow_deadline(at, id);
-        }
+        self.follow_changed_request(at, &before, &effective);
         if let Some(change) = priority.filter(|_| !self.jobs[&id].base.is_terminal()) {
             self.update_priority(at, id, by, change, effective.nice.is_some());
         }
@@ -85,6 +78,18 @@ impl Cluster {
             self.change_job(at, id, |job, _| job.eligible = while_held);
         }
         Ok(Reply::Done)
+    }
+
+    /// Applies what a new request means for the job's limits, its singletons and its end.
+    fn follow_changed_request(&mut self, at: Time, before: &Job, changes: &JobChanges) {
+        self.require_limit_check(at, before);
+        if self.jobs[&before.id].spec.name != before.spec.name {
+            self.defer_singletons(before.id, &before.spec);
+        }
+        self.follow_time_limit(at, before);
+        if changes.deadline.is_some() {
+            self.follow_deadline(at, before.id);
+        }
     }
 
     /// Moves the end of a job whose time limit an update has shortened or removed.

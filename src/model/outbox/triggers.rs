@@ -100,15 +100,9 @@ impl Cluster {
             seen.split = (has_lost_tasks && !is_timed && job.tasks_waiting() > 0).then_some(at);
         }
         let has_new_reason = job.reason != seen.reason;
-        let reason = || {
-            Some(job.reason)
-                .filter(|it| is_recorded(*it))
-                .or_else(|| self.reason_between_passes(job))
-                .or_else(|| self.limit_of_last_qos(at, job))
-        };
         let delayed = (seen.split.take_if(|_| has_new_reason && job.reason != Reason::None))
             .filter(|since| at <= *since + ARRAY_REPORT_DELAY)
-            .and_then(|_| reason());
+            .and_then(|_| self.reason_to_record(at, job));
         let is_updated =
             tracked.content != Some(content) || update.is_some_and(|it| it.is_reported(job, &seen));
         let has_become_eligible = last.is_some()
@@ -152,6 +146,14 @@ impl Cluster {
         let tracked = self.tracker.jobs.get_mut(&id).expect("the job is tracked");
         (tracked.content, tracked.report, tracked.seen) = (Some(content), report, Some(seen));
         is_due
+    }
+
+    /// The reason that a report of a pending job would have now.
+    fn reason_to_record(&self, at: Time, job: &Job) -> Option<Reason> {
+        Some(job.reason)
+            .filter(|it| is_recorded(*it))
+            .or_else(|| self.reason_between_passes(job))
+            .or_else(|| self.limit_of_last_qos(at, job))
     }
 
     /// Undoes what slurmctld does only after its report of a pending job's update: clearing the new

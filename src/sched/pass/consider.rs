@@ -62,7 +62,15 @@ impl<'a> Pass<'a> {
         if demands.is_empty() {
             return self.explain(job, Reason::BadConstraints, "invalid feature constraint".into());
         }
-        let request = NodeRequest { job, partition, demands: &demands, bounds: &bounds };
+        self.start_tasks(
+            NodeRequest { job, partition, demands: &demands, bounds: &bounds },
+            started,
+        );
+    }
+
+    /// Starts a job, or the tasks of an array after the first `started`, until one has to wait.
+    fn start_tasks(&mut self, request: NodeRequest<'a, '_>, started: u32) {
+        let NodeRequest { job, partition, .. } = request;
         let length = self.gap_needed(job, partition);
         for nth in started..job.tasks_startable {
             if self.starts.len() >= STARTS_MAX {

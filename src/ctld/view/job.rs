@@ -85,6 +85,7 @@ impl ViewContext<'_> {
             || job.spec.requests.prefer.is_some() && job.allocation.is_some()
             || self.has_priority_array(job)
             || self.has_lost_reservation(job)
+            || lost_shares(self.cluster, job).next().is_some()
             || self.cluster.fences_awaited(job).next().is_some()
             || show_flags & SHOW_DETAIL != 0 && job.allocation.is_some() && has_steps();
         match is_volatile {
@@ -320,17 +321,24 @@ fn info_is_completing(job: &Job) -> bool {
 fn put_completing_counts(cluster: &Cluster, job: &Job, info: &mut JobInfo) {
     let shares =
         job.allocation.iter().filter(|_| info_is_completing(job)).flat_map(|all| &all.shares);
-    if let Ok(count @ 1..) = u32::try_from(shares.clone().filter(|it| it.is_open()).count()) {
+    if let Ok(count @ 1..) = u32::try_from(shares.filter(|share| share.is_open()).count()) {
         info.num_nodes = count;
     }
-    let is_lost = |node: &Node| {
-        node.is_down() || node.flags.0 & (NodeFlags::POWERED_DOWN | NodeFlags::POWERING_UP) != 0
-    };
-    let lost = shares.filter(|share| cluster.node(&share.node).is_some_and(is_lost));
-    let lost = lost.map(|share| cluster.charged_cpus(share)).fold(0, u32::saturating_add);
+    let lost = lost_shares(cluster, job).map(|share| cluster.charged_cpus(share));
+    let lost = lost.fold(0, u32::saturating_add);
     if lost < info.num_cpus {
         info.num_cpus -= lost;
     }
+}
+
+/// A completing job's shares on nodes that are down, off or booting.
+fn lost_shares<'a>(cluster: &'a Cluster, job: &'a Job) -> impl Iterator<Item = &'a NodeAllocation> {
+    let is_lost = |node: &Node| {
+        node.is_down() || node.flags.0 & (NodeFlags::POWERED_DOWN | NodeFlags::POWERING_UP) != 0
+    };
+    let shares =
+        job.allocation.iter().filter(|_| info_is_completing(job)).flat_map(|all| &all.shares);
+    shares.filter(move |share| cluster.node(&share.node).is_some_and(is_lost))
 }
 
 /// Fills in the standard streams as submitted. Clients expand the patterns, and before 25.05 also

@@ -102,7 +102,7 @@ impl Cluster {
     }
 
     /// Replaces a pending job's list that has a QOS about to be deleted by the last entry that it could
-    /// be queued under, even if that is the deleted one. The job becomes eligible anew (`job_fail_qos`).
+    /// be queued under, even if that is the deleted one. Its eligible time is reset (`job_fail_qos`).
     pub(crate) fn drop_broken_qos_lists(&mut self, at: Time, deleted: &BTreeSet<&str>) {
         if deleted.is_empty() || self.version() < CLUSTER_VERSION_DETAILS {
             return;

@@ -13,7 +13,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use flurm_base::Rng;
 use flurm_model::shape::layout::{Distribution, Layout};
-use flurm_wire::Release;
+use flurm_wire::records::{JobDesc, StepCreate};
+use flurm_wire::{Message, Release};
 
 use self::leader::{Leader, Totals};
 use crate::variable;
@@ -81,4 +82,26 @@ fn work_for_overcommitted_planes_does_not_depend_on_the_task_count() {
     layout.plane_size = Some(2);
     let (counts, _) = flurm_base::work::limit(100, || layout.counts());
     assert_eq!(counts, Some(vec![60_002, 60_001, 60_000]));
+}
+
+/// Slurm 26.05 runs `srun --overlap` in `salloc -N2 --gpus=4` on two nodes of two GPUs.
+#[test]
+fn an_overlapping_step_runs_in_a_job_with_a_gpu_total_on_several_nodes() {
+    let (site, mut totals) = (site::with_two_gpus_on_two_nodes(), Totals::default());
+    let mut leader = Leader::new(&site, &mut totals);
+    let gpus = Some(String::from("gres:gpu:4"));
+    let (work_dir, tres_per_job) = (Some("/".into()), gpus.clone().map(Into::into));
+    let job = JobDesc { min_nodes: 2, work_dir, tres_per_job, ..JobDesc::default() };
+    leader.request(Release::NEWEST, &Message::RequestResourceAllocation(job.into())).unwrap();
+    let job = leader.schedule()[0];
+    let (flags, first) = (flurm_model::step_flags::OVERLAP, requests::plain_step(job));
+    let step = StepCreate {
+        min_nodes: 2,
+        num_tasks: 2,
+        cpu_count: 2,
+        flags,
+        tres_per_step: gpus,
+        ..first
+    };
+    assert!(leader.request(Release::NEWEST, &Message::RequestJobStepCreate(step.into())).is_some());
 }

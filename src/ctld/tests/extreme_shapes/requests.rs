@@ -124,8 +124,8 @@ pub(crate) fn job(rng: &mut Rng) -> (Message, String) {
     (Message::RequestSubmitBatchJob(job.into()), format!("sbatch{options}"))
 }
 
-pub(crate) fn step(rng: &mut Rng, job: JobId) -> (Message, String) {
-    let mut step = StepCreate {
+pub(crate) fn plain_step(job: JobId) -> StepCreate {
+    StepCreate {
         step_id: StepId::step(job.0, NO_VAL),
         min_nodes: 1,
         num_tasks: 1,
@@ -134,7 +134,11 @@ pub(crate) fn step(rng: &mut Rng, job: JobId) -> (Message, String) {
         relative: NO_VAL16,
         resv_port_cnt: NO_VAL16,
         ..StepCreate::default()
-    };
+    }
+}
+
+pub(crate) fn step(rng: &mut Rng, job: JobId) -> (Message, String) {
+    let mut step = plain_step(job);
     let options = set! { rng, step;
         0.2: min_nodes = long(rng);
         0.5: max_nodes = step.min_nodes;

@@ -48,6 +48,28 @@ pub(crate) fn draw(rng: &mut Rng) -> Site {
     Site { slurm_conf, counts_memory, nodes }
 }
 
+pub(crate) fn with_two_gpus_on_two_nodes() -> Site {
+    let slurm_conf = "ClusterName=c\nSlurmctldHost=c\nGresTypes=gpu\nDefMemPerCPU=100\n\
+        NodeName=n[1-2] CoresPerSocket=4 RealMemory=1000 Gres=gpu:2\n\
+        PartitionName=main Nodes=ALL Default=YES\n";
+    let facts = NodeFacts {
+        cpus: 4,
+        boards: 1,
+        sockets: 1,
+        cores_per_socket: 4,
+        threads_per_core: 1,
+        real_memory_mb: 1_000,
+        gres: Some("gpu:1(IDX),gpu:1(IDX)".into()),
+        ..NodeFacts::default()
+    };
+    let node = |name: &str| (name.into(), Hardware { cores: 4, gpus: 2, facts: facts.clone() });
+    Site {
+        slurm_conf: slurm_conf.into(),
+        counts_memory: true,
+        nodes: ["n1", "n2"].map(node).into(),
+    }
+}
+
 fn node(rng: &mut Rng) -> (String, Hardware) {
     let (sockets, cores): (u16, u16) = (pick(rng, &[1, 2, 2, 4]), pick(rng, &[1, 3, 4, 8]));
     let (threads, memory) = (pick(rng, &[1, 2, 2, 4]), pick(rng, &[1_000, 16_000, 16_000]));

@@ -116,6 +116,8 @@ pub(super) fn grant(
             GresRequest { tasks_each: each @ 1.., .. } => (tasks / each).into(),
             // No count, or one per socket.
             GresRequest { per_job: 0, .. } => free,
+            // The earlier nodes have given only one unit each.
+            _ if later == 0 && step.overlaps() && step.job.caps_overlap => free.min(*missing),
             _ if later == 0 || *missing == 0 => *missing,
             _ if step.overlaps() => 1,
             // Leave one for each later node, if the total allows that.

@@ -23,6 +23,8 @@ pub(crate) struct JobResources<'a> {
     /// Successive steps take the job's nodes round-robin. This one is next.
     pub(super) next_node: u32,
     pub(super) tasks_per_node_max: u32,
+    /// Whether the last node of an overlapping step supplies only what it has of a GRES total.
+    pub(super) caps_overlap: bool,
 }
 
 /// One node of a job.
@@ -86,6 +88,7 @@ impl<'a> JobResources<'a> {
             batch_host: nodes.iter().position(is_batch_host),
             next_node: cluster.step_details.next_node(job.id),
             tasks_per_node_max: cluster.settings().tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX),
+            caps_overlap: cluster.version() >= crate::cluster::version::CLUSTER_VERSION_DETAILS,
             nodes,
         }
     }

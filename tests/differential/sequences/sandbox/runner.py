@@ -22,6 +22,7 @@ class Runner:
 
     def __init__(self, clock: Clock, daemons: Daemons, side: Side) -> None:
         self._clock, self._daemons, self._side, self._jobs = clock, daemons, side, Jobs()
+        self._may_outrun_suspension = False
 
     def run(self, sequence: Sequence) -> Transcript:
         """After a crash or a timeout, the transcript ends with the view `fault`."""
@@ -29,6 +30,8 @@ class Runner:
         dice, command = Dice(str(sequence)), sequence.commands[0]
         if re.search(_REVIEWED_LIMITS, str(sequence)):
             self._clock.review_limits_in_each_round()
+            # Such a round lasts as long as flurmctld waits for a node to confirm a suspension.
+            self._may_outrun_suspension = self._side.flurm and "SUSPEND" in str(sequence)
         try:
             self._daemons.start(sequence.cluster)
             for line, following in zip(
@@ -102,11 +105,18 @@ class Runner:
     def _settle(self) -> None:
         def is_settled() -> bool:
             before = self._jobs.listed
+            if self._may_outrun_suspension:
+                self._clock.wait_until_idle()
+                self._refresh_jobs()
             self._clock.run_timers()
             self._daemons.check_alive()
-            self._jobs.refresh(self._clock)
-            if any(job.state == "SUSPENDED" for job in set(self._jobs.listed) - set(before)):
-                self._clock.wait_for_suspension()
+            self._refresh_jobs()
             return self._jobs.listed == before and self._jobs.are_stable()
 
         wait_until("the queue has settled", is_settled, pause=0.01)
+
+    def _refresh_jobs(self) -> None:
+        before = set(self._jobs.listed)
+        self._jobs.refresh(self._clock)
+        if any(job.state == "SUSPENDED" for job in set(self._jobs.listed) - before):
+            self._clock.wait_for_suspension()

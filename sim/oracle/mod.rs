@@ -112,7 +112,7 @@ oracles! {
     requeues_back_off::RequeuesBackOff,
     nothing_is_disturbed::NothingIsDisturbed,
     healthy_nodes_are_spared::HealthyNodesAreSpared,
-    leases::ConnectedJobsKeepRunning + HealthyNodesAreKept,
+    leases::ConnectedJobsKeepRunning + HealthyNodesAreKept + RestartsArePrompt,
     others_are_served::OthersAreServed,
     output_is_whole::OutputIsWhole,
     exit_code_is_reported::ExitCodeIsReported,

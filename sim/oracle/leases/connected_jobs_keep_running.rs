@@ -6,11 +6,13 @@ use super::leased_jobs;
 use crate::oracle::Oracle;
 use crate::world::act::{Act, DaemonFault, Damage, Planned, Sickness};
 use crate::world::history::History;
+use crate::world::trouble::Trouble;
 use crate::world::{MachineId, Nanos, SECOND};
 
 /// A job with leases is restarted only if a node lost power or a process, or if nodes were stalled or
-/// cut off from each other for more than half a lease. No fault of the controllers counts, and a cut
-/// between them and nodes only as under `SlurmdTimeout`. Source: docs/guide/training-jobs.md.
+/// cut off from each other for three quarters of a lease. No fault of the controllers counts. A cut
+/// between them and nodes, a full disk, or an outage of munged or of a name service counts only as for
+/// any job, under `SlurmdTimeout`. Source: docs/guide/training-jobs.md.
 pub(in crate::oracle) struct ConnectedJobsKeepRunning;
 
 /// The effect of an injected fault on nodes.
@@ -35,7 +37,10 @@ fn harm(history: &History, act: &Act) -> Harm {
         | Act::Rot { .. } => Harm::None,
         Act::Daemon(DaemonFault::Freeze(machine)) if !is_node(machine) => Harm::None,
         Act::Daemon(DaemonFault::FreezeLeader(_) | DaemonFault::FreezeSteps(_)) => Harm::None,
-        Act::IsolateLeader => Harm::Unmanaged,
+        Act::IsolateLeader
+        | Act::Service { .. }
+        | Act::Sick(Sickness::Munged(..) | Sickness::Lookups(..)) => Harm::Unmanaged,
+        Act::Trouble(_, trouble) if spares_running_jobs(trouble) => Harm::Unmanaged,
         Act::Links(cut) => match (has_node(&cut.sources), has_node(&cut.targets)) {
             (true, true) => Harm::Stalled,
             (false, false) => Harm::None,
@@ -54,6 +59,12 @@ fn harm(history: &History, act: &Act) -> Harm {
     }
 }
 
+fn spares_running_jobs(trouble: &Trouble) -> bool {
+    let Trouble { full, names_fail, names_slower, users_fail, users_slower, .. } = *trouble;
+    let rest = Trouble::default();
+    *trouble == Trouble { full, names_fail, names_slower, users_fail, users_slower, ..rest }
+}
+
 /// Whether faults explain the end at `end` of an attempt that started at `start`.
 fn has_cause(history: &History, job: u32, lease: Nanos, (start, end): (Nanos, Nanos)) -> bool {
     let evidence = &history.evidence;
@@ -67,8 +78,8 @@ fn has_cause(history: &History, job: u32, lease: Nanos, (start, end): (Nanos, Na
         let faults = evidence.faults.iter().filter(overlaps);
         faults.filter(move |it| harm(history, &it.act) == wanted).map(|it| it.lasts)
     };
-    // After a stall, a renewal may take up to half a lease to time out and be repeated.
-    let stalled: Nanos = during(Harm::Stalled).map(|lasts| lasts + lease / 2).sum();
+    // Renewals are a tenth of a lease apart, before and after a stall.
+    let stalled: Nanos = during(Harm::Stalled).map(|lasts| lasts + lease / 4).sum();
     let unmanaged: Nanos = during(Harm::Unmanaged).chain(during(Harm::Stalled)).sum();
     let mut scripts = evidence.scripts.values().filter(|it| it.process.job == Some(job));
     let has_run = scripts.any(|script| (start..=end).contains(&script.started));

@@ -6,14 +6,15 @@ use crate::reference::job_state::{PENDING, RUNNING};
 use crate::world::history::History;
 use crate::world::{Nanos, SECOND};
 
-/// From the failure of a job with leases until its restart, or for `replacement_wait`, no other job
-/// runs on its nodes. Needs jobs that take whole nodes. Source: docs/guide/training-jobs.md.
+/// From the failure of a job with leases until its restart, or for `replacement_wait`, no job without
+/// leases runs on its nodes. Needs such jobs to take whole nodes. Source: docs/guide/training-jobs.md.
 pub(in crate::oracle) struct HealthyNodesAreKept;
 
 impl Oracle for HealthyNodesAreKept {
     const NAME: &'static str = "healthy_nodes_are_kept";
 
     fn judge(history: &History) -> Result<(), (Nanos, String)> {
+        let leased = Vec::from_iter(leased_jobs(history).map(|(job, _)| job));
         for (job, recovery) in leased_jobs(history) {
             let wait = (u64::from(recovery.replacement_wait_s) * SECOND)
                 .saturating_sub(history.clocks_wrong);
@@ -29,6 +30,7 @@ impl Oracle for HealthyNodesAreKept {
                             until.get_or_insert(commit.decided + wait);
                         }
                         _ if id == job => nodes.clear(),
+                        _ if leased.contains(&id) => {}
                         RUNNING
                             if is_kept && status.nodes().iter().any(|it| nodes.contains(it)) =>
                         {

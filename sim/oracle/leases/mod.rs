@@ -2,10 +2,12 @@
 
 mod connected_jobs_keep_running;
 mod healthy_nodes_are_kept;
+mod restarts_are_prompt;
 
 pub(super) use connected_jobs_keep_running::ConnectedJobsKeepRunning;
 use flurm_conf::{Parameters, Recovery};
 pub(super) use healthy_nodes_are_kept::HealthyNodesAreKept;
+pub(super) use restarts_are_prompt::RestartsArePrompt;
 
 use crate::workload::LEASED;
 use crate::world::history::{Effect, History};

@@ -223,7 +223,7 @@ impl<E: Env> Client<E> {
         let storage = is_storage.then_some(&*self.conf);
         let signed = sign(&self.env, &self.caller, self.settings.clone(), storage, MSG_TYPE, &body);
         let block = signed.await.map_err(|error| CallError::Unreachable(error.to_string()))?;
-        exchange(&self.env, addr, (&block, &body), wait).await
+        exchange(&self.env, addr, (Some(&block), &body), wait).await
     }
 }
 
@@ -238,16 +238,28 @@ pub(super) async fn call_as<E: Env, T: DeserializeOwned>(
     let body = serde_json::to_vec(request).expect("a request can be written as JSON");
     let signed = setup.auth().sign(Release::NEWEST, MSG_TYPE, &body, UID_ANY).await;
     let block = signed.map_err(|error| CallError::Unreachable(error.to_string()))?;
-    exchange(setup.env(), addr, (&block, &body), wait).await.map(|(reply, _)| reply)
+    exchange(setup.env(), addr, (Some(&block), &body), wait).await.map(|(reply, _)| reply)
+}
+
+/// Like [`call_as`], for a request that carries its own proof instead of a credential.
+pub(super) async fn call_unsigned<E: Env, T: DeserializeOwned>(
+    setup: &Setup<E>,
+    to: &Endpoint,
+    request: &impl serde::Serialize,
+    wait: Duration,
+) -> Result<T, CallError> {
+    let addr = setup.resolve(&to.host, to.port).await.map_err(CallError::Unreachable)?;
+    let body = serde_json::to_vec(request).expect("a request can be written as JSON");
+    exchange(setup.env(), addr, (None, &body), wait).await.map(|(reply, _)| reply)
 }
 
 async fn exchange<E: Env, T: DeserializeOwned>(
     env: &E,
     addr: SocketAddr,
-    (block, body): (&AuthBlock, &[u8]),
+    (block, body): (Option<&AuthBlock>, &[u8]),
     wait: Duration,
 ) -> Result<(T, <E::Net as Net>::Stream), CallError> {
-    let bytes = frame::build(Header::new(Release::NEWEST, MSG_TYPE), Some(block), body);
+    let bytes = frame::build(Header::new(Release::NEWEST, MSG_TYPE), block, body);
     match open_with_frame(env, addr, &bytes, wait).await {
         Ok((reply, stream)) => Ok((decode(&reply)?, stream)),
         Err(RpcError::NoReply(text)) => Err(CallError::NoReply(text)),

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use flurm_model::{LeaseHolder, NodeName, Witness};
+use flurm_model::{LeaseHolder, Witness};
 use flurm_rt::{AsyncRuntime, Env};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::client::call_as;
+use super::client::{call_as, call_unsigned};
 use super::{CallError, Endpoint, Request};
 use crate::setup::Setup;
 
@@ -23,6 +23,34 @@ pub enum LeaseAction {
     Query,
     /// Like [`Self::Query`], and no further grant follows.
     Revoke,
+    /// From the holder: a token for renewals without a credential, if the witness is enrolled.
+    IssueToken,
+}
+
+/// A witness's secret for one attempt.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Token([u8; 16]);
+
+impl Token {
+    pub(crate) fn random(env: &impl Env) -> Self {
+        let mut bytes = [0; 16];
+        env.random(&mut bytes);
+        Self(bytes)
+    }
+}
+
+impl PartialEq for Token {
+    /// Takes the same time wherever the tokens differ.
+    fn eq(&self, other: &Self) -> bool {
+        u128::from_ne_bytes(self.0) ^ u128::from_ne_bytes(other.0) == 0
+    }
+}
+
+/// [`LeaseAction::Renew`] with a token. It is the only request that has no credential.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Renewal {
+    pub(crate) holder: LeaseHolder,
+    pub(crate) token: Token,
 }
 
 /// The reason for which a node daemon turns to the leader.
@@ -42,11 +70,30 @@ pub(crate) async fn call_witness<E: Env, T: DeserializeOwned>(
     (holder, action): (&LeaseHolder, LeaseAction),
     wait: Duration,
 ) -> Result<T, CallError> {
-    let name: &NodeName = &witness.node;
-    let to = Endpoint { name: name.to_string(), host: witness.address.clone(), port: witness.port };
-    let request = Request::Lease { holder: holder.clone(), witness: name.clone(), action };
-    let call = E::Rt::timeout(wait, Box::pin(call_as(setup, &to, &request, wait))).await;
-    call.unwrap_or_else(|_| Err(CallError::NoReply(format!("{name} timed out"))))
+    let request = Request::Lease { holder: holder.clone(), witness: witness.node.clone(), action };
+    within::<E, T>(wait, call_as(setup, &endpoint(witness), &request, wait)).await
+}
+
+/// Like [`call_witness`], for a renewal with a token.
+pub(crate) async fn renew_with_token<E: Env>(
+    setup: &Setup<E>,
+    witness: &Witness,
+    renewal: &Renewal,
+    wait: Duration,
+) -> Result<bool, CallError> {
+    within::<E, bool>(wait, call_unsigned(setup, &endpoint(witness), renewal, wait)).await
+}
+
+fn endpoint(witness: &Witness) -> Endpoint {
+    Endpoint { name: witness.node.to_string(), host: witness.address.clone(), port: witness.port }
+}
+
+async fn within<E: Env, T>(
+    wait: Duration,
+    call: impl Future<Output = Result<T, CallError>> + Send,
+) -> Result<T, CallError> {
+    let reply = E::Rt::timeout(wait, Box::pin(call)).await;
+    reply.unwrap_or_else(|_| Err(CallError::NoReply("the witness timed out".to_owned())))
 }
 
 /// Sends a report to one controller, counted round the list. Returns whether the matter is settled.

@@ -23,6 +23,9 @@ pub(crate) async fn serve<E: Env>(
     stream: &mut <E::Net as Net>::Stream,
     request: Result<Request, RequestError>,
 ) {
+    if !matches!(request, Ok(Request::Lease { .. })) {
+        daemon.startup().opened().await;
+    }
     let reloads = matches!(request, Ok(Request::Reload { .. }));
     let reply = match request {
         Ok(Request::Daemon) => {
@@ -47,6 +50,15 @@ pub(crate) async fn serve<E: Env>(
     if reloads && reply.is_ok() {
         daemon.end();
     }
+}
+
+/// Answers a request without a credential, which can only renew a lease.
+pub(crate) async fn serve_unsigned<E: Env>(
+    daemon: &NodeDaemon<E>,
+    stream: &mut <E::Net as Net>::Stream,
+    body: &[u8],
+) {
+    admin::send_reply::<E>(stream, &super::lease::serve_unsigned(daemon, body).await).await;
 }
 
 /// Stops accepting at a moment when the next executable has nothing to redo.

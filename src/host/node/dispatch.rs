@@ -105,6 +105,7 @@ async fn session<E: Env>(
             if crate::http::is_method(start) && crate::http::is_enabled(&daemon.setup().conf()) =>
         {
             drop(active);
+            daemon.startup().opened().await;
             let route = |request| super::http::route(daemon, request);
             return crate::http::serve::<E, _>(connection, stream, start, route).await;
         }
@@ -113,6 +114,13 @@ async fn session<E: Env>(
             return;
         }
     };
+    match request.frame().ok().filter(|head| head.header.msg_type == crate::admin::MSG_TYPE) {
+        Some(Frame { auth: None, body, .. }) => {
+            return Box::pin(admin::serve_unsigned(daemon, &mut stream, body)).await;
+        }
+        Some(_) => {}
+        None => daemon.startup().opened().await,
+    }
     let began = daemon.env().clock().monotonic();
     let (release, msg_type, claim) = match request.frame() {
         Ok(head) => (head.header.release, head.header.msg_type, claim(daemon, &head).await),

@@ -64,17 +64,29 @@ pub async fn run_as<E: Env>(
     trial::slurmd_spool::check(&env, daemon.spool(), &daemon.conf().name).await?;
     trial::discovery::load(&daemon).await;
     daemon.save_ledger().await?;
+    // The rest of the start can take longer than a lease, so leases are served first.
+    let has_leases = lease::recover(&daemon).await;
+    if has_leases {
+        detach::<E>(dispatch::accept(daemon.clone(), listen(&daemon).await?));
+    }
+    daemon.load_gres().await?;
     daemon.copy_keys().await?;
     namespace::recover(&daemon).await?;
     spank::start(&daemon).await?;
     attempts::recover(&daemon).await?;
-    let listener = listen(&daemon).await?;
+    if !has_leases {
+        let (daemon, listener) = (daemon.clone(), listen(&daemon).await?);
+        detach::<E>(async move {
+            daemon.startup().opened().await;
+            dispatch::accept(daemon, listener).await;
+        });
+    }
     let registration = E::Rt::spawn(register::register_until_accepted(daemon.clone()));
     if daemon.executable().is_reloaded() {
         // Without controllers, running steps are served all the same.
         let _ = E::Rt::timeout(REGISTRATION_MAX, registration).await;
     }
-    detach::<E>(dispatch::accept(daemon.clone(), listener));
+    daemon.startup().set_closed(false);
     detach::<E>(reconfigure::run(daemon.clone()));
     detach::<E>(device_monitor::run(daemon.clone()));
     detach::<E>(energy::run(daemon.clone()));

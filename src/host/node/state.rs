@@ -177,6 +177,8 @@ struct Inner<E: Env> {
     gauge: Gauge<E>,
     spank: SlurmdContext<E>,
     executable: Arc<dyn Executable>,
+    /// Closed until the daemon has started. Only requests about leases do not wait for it.
+    startup: Drain,
     /// Open connections. While it is closed, new ones wait in the backlog.
     sessions: Drain,
     /// Tasks that a restart would interrupt and repeat, such as prologs and epilogs.
@@ -258,7 +260,7 @@ async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>
 }
 
 impl<E: Env> NodeDaemon<E> {
-    /// Reads the configuration, hardware and ledger. Starts no task.
+    /// Reads the configuration, hardware and ledger. Starts no task. [`Self::load_gres`] must follow.
     pub(super) async fn load(
         env: E,
         options: Options,
@@ -267,16 +269,8 @@ impl<E: Env> NodeDaemon<E> {
         let setup = Setup::read(env.clone(), &options.conf, &options.own, Role::Node).await?;
         let node = own_node(&setup, options.node_name.as_deref())?;
         let topology = binding::load(&env, &setup.conf(), &node).await;
-        let source = gres::Source {
-            conf_path: &options.conf,
-            node: &node,
-            is_dynamic: options.dynamic.is_some(),
-            topology: &topology,
-            stepd: &options.stepd,
-        };
-        let inventory = gres::load_at_start(&env, &source).await?;
-        let rules = cgroup::load(&env, &options.conf, &setup.conf(), &inventory.gres).await?;
-        let address = address_of(&env, &options.conf, &setup.conf(), &node).await?;
+        let startup = Drain::default();
+        startup.set_closed(true);
         let root = PathBuf::from(setup.conf().paths.slurmd_spool_dir(&node));
         create_durably(&env, &root).await?;
         let spool = Spool::new(&root, &node_run_dir(&setup, &node, &root).await);
@@ -312,13 +306,14 @@ impl<E: Env> NodeDaemon<E> {
                 broadcasts: Mutex::default(),
                 signals: SignalHistory::default(),
                 interrupts: Interrupts::default(),
-                inventory: Mutex::new(Arc::new(inventory)),
-                rules: Mutex::new(Arc::new(rules)),
-                address: Mutex::new(address),
+                inventory: Mutex::default(),
+                rules: Mutex::default(),
+                address: Mutex::default(),
                 topology,
                 gauge: Gauge::default(),
                 spank: SlurmdContext::default(),
                 executable,
+                startup,
                 sessions: Drain::default(),
                 background: Drain::default(),
                 metrics: NodeMetrics::default(),
@@ -332,6 +327,11 @@ impl<E: Env> NodeDaemon<E> {
 
     pub(super) fn metrics(&self) -> &NodeMetrics {
         &self.inner.metrics
+    }
+
+    /// The gate at which requests wait while the daemon starts.
+    pub(super) fn startup(&self) -> &Drain {
+        &self.inner.startup
     }
 
     /// The open connections.
@@ -530,6 +530,17 @@ impl<E: Env> NodeDaemon<E> {
     /// This node's topology address.
     pub(crate) fn address(&self) -> NodeAddress {
         self.inner.address.lock().clone()
+    }
+
+    /// Like [`Self::reload_gres`], for a daemon that may have started before the driver of its devices.
+    pub(super) async fn load_gres(&self) -> Result<(), NodeError> {
+        self.reload_gres().await?;
+        let inventory = self.inventory();
+        if !self.executable().is_reloaded() && gres::await_files(self.env(), &inventory.gres).await
+        {
+            self.reload_gres().await?;
+        }
+        Ok(())
     }
 
     /// Reloads gres.conf, cgroup.conf and topology.conf. Changes nothing on error.

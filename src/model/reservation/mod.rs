@@ -373,6 +373,13 @@ impl NodeBounds {
         bounds_until(reservations, spec, limit, now, false)
     }
 
+    /// Lifts the bar from those of `nodes` that `other` does not bar.
+    pub fn relax(&mut self, nodes: &[NodeName], other: &Self) {
+        for node in nodes.iter().filter(|node| !other.barred.contains(*node)) {
+            self.barred.remove(node);
+        }
+    }
+
     /// Whether some nodes are only partly available.
     pub fn has_parts(&self) -> bool {
         !self.parts_kept.is_empty() || self.parts_own.is_some()

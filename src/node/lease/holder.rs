@@ -49,9 +49,9 @@ impl Holder {
     /// Records the answer of a witness to a request that was `sent`. Returns whether the lease is
     /// extended, and must be written.
     pub fn on_answer(&mut self, witness: usize, sent: Span, is_granted: bool) -> bool {
-        self.answered[witness] = Some(sent);
+        self.answered[witness] = self.answered[witness].max(Some(sent));
         if is_granted {
-            self.granted[witness] = Some(sent);
+            self.granted[witness] = self.granted[witness].max(Some(sent));
         }
         let expires = self.end_of(&self.granted).max(self.expires);
         std::mem::replace(&mut self.expires, expires) < expires && !self.is_lost

@@ -47,6 +47,14 @@ impl<'a> ReservationFilter<'a> {
         }
         let binding = self.reservations.iter().filter(|one| !one.is_for_restart_of(self.spec));
         let mut bounds = NodeBounds::for_whole_limit(binding, self.spec, self.limit, at)?;
+        if let Some(own) = self.reservations.iter().find(|one| one.is_for_restart_of(self.spec))
+            && !flurm_base::planted::is("sched_bars_nodes_that_two_jobs_keep")
+        {
+            // Jobs that shared a node all keep it.
+            let real = self.reservations.iter().filter(|one| !one.is_for_restart());
+            bounds
+                .relax(&own.nodes, &NodeBounds::for_whole_limit(real, self.spec, self.limit, at)?);
+        }
         if !self.enters_magnetic {
             bounds.exclude_magnetic(self.reservations.iter(), self.spec, at);
         }

@@ -9,6 +9,7 @@ mod backups;
 mod client;
 mod faults;
 mod jobs;
+mod leases;
 mod reservations;
 mod signals;
 
@@ -76,7 +77,8 @@ fn upgrade(cluster: &Cluster, faults: &mut Faults) {
 }
 
 fn shape(storage: Accounting) -> ClusterSpec {
-    ClusterSpec::replicated().nodes(3).cpus(8).accounting(storage).line("MinJobAge=86400")
+    let shape = ClusterSpec::replicated().nodes(3).cpus(10).accounting(storage);
+    shape.line("MinJobAge=86400").line(leases::CONF)
 }
 
 fn run(storage: Accounting) {
@@ -92,8 +94,11 @@ fn run(storage: Accounting) {
     });
     healthy(&cluster);
     let mut faults = Faults::new(dice("faults"));
-    let mut workloads: Vec<Box<dyn Workload>> =
-        vec![Box::new(jobs::Jobs::new(dice("jobs"))), Box::new(backups::Backups::default())];
+    let mut workloads: Vec<Box<dyn Workload>> = vec![
+        Box::new(jobs::Jobs::new(dice("jobs"))),
+        Box::new(backups::Backups::default()),
+        Box::new(leases::Leases::start(&cluster)),
+    ];
     under_load(&cluster, &mut workloads, || upgrade(&cluster, &mut faults));
 
     // These rely on request keys, which the previous cluster version may lack.

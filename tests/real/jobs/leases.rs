@@ -61,10 +61,14 @@ fn a_job_outlives_the_controllers_and_replaces_a_node_whose_daemon_is_dead() {
     // A short outage of a node daemon is no failure either.
     cluster.kill("n2");
     cluster.start_daemon("n2");
+    // Nor is one of munged.
+    let munged = cluster.daemon("munged").unwrap();
+    munged.signal("STOP");
     while began.elapsed() < LEASE + LEASE / 2 {
         assert!(own.alive());
         std::thread::sleep(Duration::from_millis(200));
     }
+    munged.signal("CONT");
     cluster.start_daemon(&controller);
 
     cluster.kill("n2");

@@ -255,6 +255,7 @@ async fn prepare<E: Env>(order: &NodeOrder<'_, E>) -> Result<(), OrderError> {
     let Some(UnsignedPrepare { mut launch, credential }) = unsigned.flatten() else {
         return Ok(());
     };
+    super::leases::resolve_witnesses(controller, node, &mut launch.spank_job_env).await?;
     launch.cred = Box::new(sign_credential(controller, credential, Release::NEWEST).await?);
     let request = Message::RequestLaunchProlog(Box::new(launch));
     let reply = send_launch(Release::NEWEST, controller, node, &request).await?;

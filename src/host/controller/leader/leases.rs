@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, planted};
-use flurm_model::{ClusterAct, Command, LeaseHolder, LeaseTerms, NodeAllocationState};
+use flurm_model::{ClusterAct, Command, LeaseHolder, LeaseTerms, NodeAllocationState, NodeName};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::Message;
+use flurm_wire::launch_fields::{lease_entry, lease_of};
 use futures_util::future::{join, join_all};
 
 use crate::admin::lease::{LeaseAction, LeaseReport, call_witness};
@@ -71,6 +72,32 @@ pub(super) fn fence_lost<E: Env>(controller: &Controller<E>, holder: LeaseHolder
             tracing::debug!(target: NODE_PING, "could not fence {}: {error}", holder.node);
         }
     });
+}
+
+/// Replaces the names of witnesses in a prolog launch by addresses. Nodes may never have looked each
+/// other up, and a job must not need a name service to keep running.
+pub(super) async fn resolve_witnesses<E: Env>(
+    controller: &Controller<E>,
+    node: &NodeName,
+    spank_job_env: &mut [String],
+) -> Result<(), OrderError> {
+    let terms_of = |entry: &String| LeaseTerms::parse(lease_of(std::slice::from_ref(entry))?);
+    let found = spank_job_env.iter_mut().find_map(|entry| Some((terms_of(entry)?, entry)));
+    let Some((mut terms, entry)) = found else { return Ok(()) };
+    let resolver = controller.setup().resolver();
+    let resolve =
+        async |host: &str| resolver.resolve(host, 0).await.map_err(OrderError::Unresolved);
+    let own = controller.locked().cluster().node(node).map(|it| it.conf.address.clone());
+    let own = resolve(&own.ok_or_else(|| OrderError::UnknownNode(node.clone()))?).await?.ip();
+    for witness in terms.witnesses.iter_mut().filter(|it| !it.address.is_empty()) {
+        let address = resolve(&witness.address).await?.ip();
+        // The name of the leader's own host may resolve to an address that only it can use.
+        if !address.is_loopback() || own.is_loopback() {
+            witness.address = address.to_string();
+        }
+    }
+    *entry = lease_entry(&terms.text());
+    Ok(())
 }
 
 async fn act<E: Env>(controller: &Controller<E>, act: ClusterAct) -> Result<(), OrderError> {
@@ -174,7 +201,9 @@ impl<'a, E: Env> Inquiry<'a, E> {
             Ok(Ok(Message::ResponsePingSlurmd(reply))) => {
                 reply.node_name.is_some_and(|name| name != node.as_str())
             }
-            Ok(Ok(_) | Err(OrderError::Rpc(RpcError::Local(_)))) => false,
+            Ok(Ok(_) | Err(OrderError::Rpc(RpcError::Local(_)) | OrderError::Unresolved(_))) => {
+                false
+            }
             Ok(Err(_)) | Err(_) => true,
         }
     }

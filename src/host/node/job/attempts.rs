@@ -268,7 +268,6 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NodeEr
     let entries = fs.list(spool.root()).await;
     let entries = entries.map_err(NodeError::ListSpool)?;
     let volatile = fs.list(spool.run()).await.unwrap_or_default();
-    lease::recover(daemon, &volatile).await;
     let names = entries.iter().chain(&volatile).filter_map(|entry| Spool::parse(&entry.name));
     for (job, attempt) in names.collect::<BTreeSet<_>>() {
         let attempt = daemon.attempt(job, attempt);

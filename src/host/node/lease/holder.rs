@@ -3,20 +3,24 @@
 
 use std::time::Duration;
 
-use flurm_base::Span;
-use flurm_model::LeaseTerms;
+use flurm_base::{Span, planted};
+use flurm_model::{LeaseTerms, Witness};
 use flurm_node::ledger::Phase;
 use flurm_rt::{AsyncRuntime, Clock, Container, Env};
 use futures_util::future::{join, join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use super::{Key, holder_of, is_live, report, save, with};
-use crate::admin::lease::{LeaseAction, LeaseReport, call_witness};
+use super::{Key, holder_of, is_live, report, save, tokens, with};
+use crate::admin::CallError;
+use crate::admin::lease::{LeaseAction, LeaseReport, Renewal, call_witness, renew_with_token};
 use crate::node::job::attempts;
 use crate::node::state::NodeDaemon;
 use crate::task::detach;
 
 /// Interval of polls, and the first delay after a refused renewal.
 const POLL_INTERVAL: Span = Span::millis(20);
+/// Renewals in progress at one witness. Their timeout is less than as many intervals.
+const RENEWALS_MAX: usize = 4;
 
 /// Holds the lease until the attempt has ended here.
 pub(super) async fn hold<E: Env>(daemon: &NodeDaemon<E>, key: Key, terms: &LeaseTerms) {
@@ -28,37 +32,85 @@ fn remaining<E: Env>(daemon: &NodeDaemon<E>, key: Key) -> Option<Span> {
     with(daemon, key, |it, now| it.lease.holder.remaining(now))?
 }
 
-/// Renews the lease at one witness, so that a witness that hangs delays no other.
+/// Renews the lease at one witness, so that a witness that hangs delays no other. Renewals overlap,
+/// so that one that hangs delays no later one.
 async fn renew<E: Env>(daemon: &NodeDaemon<E>, key: Key, terms: &LeaseTerms, nth: usize) {
-    let (holder, witness) = (holder_of(key, &daemon.conf().name), &terms.witnesses[nth]);
     let (clock, interval) = (daemon.env().clock(), terms.renewal_interval());
-    let (wait, mut retry) = (Span(terms.duration.0 / 3).duration(), POLL_INTERVAL);
+    let (mut renewals, mut retry) = (FuturesUnordered::new(), POLL_INTERVAL);
     while is_live(daemon, key) {
-        if remaining(daemon, key).is_none() {
-            E::Rt::sleep(interval.duration()).await;
-            continue;
+        if remaining(daemon, key).is_some() && renewals.len() < RENEWALS_MAX {
+            renewals.push(renew_once(daemon, key, terms, nth));
         }
         let sent = clock.monotonic();
-        let answer =
-            call_witness(daemon.setup(), witness, (&holder, LeaseAction::Renew), wait).await;
-        match &answer {
-            Ok(is_granted) => {
-                let note =
-                    with(daemon, key, |it, _| it.lease.holder.on_answer(nth, sent, *is_granted));
-                if note == Some(true)
-                    && let Err(error) = save(daemon, key).await
-                {
-                    tracing::warn!(job = key.0.0, "could not record the lease: {error}");
-                }
-            }
-            Err(error) => tracing::debug!(job = key.0.0, "could not renew the lease: {error}"),
+        let mut due = sent + interval;
+        while let Ok(Some(is_granted)) =
+            E::Rt::timeout((due - clock.monotonic()).duration(), renewals.next()).await
+        {
+            retry = if is_granted { interval } else { (retry + retry).min(interval) };
+            due = sent + retry;
         }
-        retry = if answer == Ok(true) { interval } else { (retry + retry).min(interval) };
-        E::Rt::sleep((sent + retry - clock.monotonic()).duration()).await;
+        E::Rt::sleep((due - clock.monotonic()).duration()).await;
     }
+    renewals.count().await;
     // A witness that misses this asks the leader.
+    let release = (&holder_of(key, &daemon.conf().name), LeaseAction::Release);
     let _: Result<(), _> =
-        call_witness(daemon.setup(), witness, (&holder, LeaseAction::Release), wait).await;
+        call_witness(daemon.setup(), &terms.witnesses[nth], release, timeout(terms)).await;
+}
+
+fn timeout(terms: &LeaseTerms) -> Duration {
+    Span(terms.duration.0 / 3).duration()
+}
+
+/// Returns whether the witness has granted the lease.
+async fn renew_once<E: Env>(
+    daemon: &NodeDaemon<E>,
+    key: Key,
+    terms: &LeaseTerms,
+    nth: usize,
+) -> bool {
+    let sent = daemon.env().clock().monotonic();
+    let answer = request_grant(daemon, key, &terms.witnesses[nth], timeout(terms)).await;
+    let answer = answer
+        .inspect_err(|error| tracing::debug!(job = key.0.0, "could not renew the lease: {error}"));
+    let Ok(is_granted) = answer else { return false };
+    if with(daemon, key, |it, _| it.lease.holder.on_answer(nth, sent, is_granted)) == Some(true)
+        && let Err(error) = save(daemon, key).await
+    {
+        tracing::warn!(job = key.0.0, "could not record the lease: {error}");
+    }
+    is_granted
+}
+
+/// Sends a renewal with the witness's token, which it fetches first if necessary.
+async fn request_grant<E: Env>(
+    daemon: &NodeDaemon<E>,
+    key: Key,
+    witness: &Witness,
+    wait: Duration,
+) -> Result<bool, CallError> {
+    let (setup, holder) = (daemon.setup(), holder_of(key, &daemon.conf().name));
+    let known = with(daemon, key, |it, _| it.tokens.received.get(&witness.node).copied());
+    if let Some(token) = known.flatten().filter(|_| !planted::is("host_signs_every_renewal")) {
+        let renewal = Renewal { holder: holder.clone(), token };
+        match renew_with_token(setup, witness, &renewal, wait).await {
+            Err(CallError::Refused(_)) => {}
+            answer => return answer,
+        }
+    }
+    match call_witness(setup, witness, (&holder, LeaseAction::IssueToken), wait).await {
+        Ok(Some(token)) => {
+            with(daemon, key, |it, _| it.tokens.received.insert(witness.node.clone(), token));
+            tokens::save(daemon, key);
+            renew_with_token(setup, witness, &Renewal { holder, token }, wait).await
+        }
+        Ok(None) => Ok(false),
+        // flurmd 0.3.0 has no tokens.
+        Err(CallError::Refused(_)) => {
+            call_witness(setup, witness, (&holder, LeaseAction::Renew), wait).await
+        }
+        Err(error) => Err(error),
+    }
 }
 
 async fn enforce<E: Env>(daemon: &NodeDaemon<E>, key: Key, terms: &LeaseTerms) {

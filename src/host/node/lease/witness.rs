@@ -5,8 +5,8 @@ use flurm_model::{LeaseHolder, LeaseTerms, NodeName};
 use flurm_node::ledger::Phase;
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
-use super::{Key, holder_of, is_live, report, save, with};
-use crate::admin::lease::{LeaseAction, LeaseReport};
+use super::{Key, holder_of, is_live, report, save, tokens, with};
+use crate::admin::lease::{LeaseAction, LeaseReport, Renewal};
 use crate::admin::{Json, json};
 use crate::node::state::NodeDaemon;
 
@@ -26,14 +26,8 @@ pub(in crate::node) async fn serve<E: Env>(
         return Err(format!("this is node {}", daemon.conf().name));
     }
     match action {
-        LeaseAction::Renew => {
-            if flurm_base::planted::is("host_grants_only_with_a_leader") {
-                let runs =
-                    crate::node::job::steps::is_allocated(&daemon.attempt(key.0, key.1)).await;
-                runs.ok_or("no controller answers")?;
-            }
-            json(with(daemon, key, |it, now| it.lease.witness.grant(node, now)) == Some(true))
-        }
+        LeaseAction::Renew => grant(daemon, holder).await,
+        LeaseAction::IssueToken => json(tokens::issue(daemon, key)),
         LeaseAction::Release => json(with(daemon, key, |it, _| it.lease.witness.close(node))),
         LeaseAction::Query => json(age(daemon, key, node).ok_or(NO_WITNESS)?.0),
         LeaseAction::Revoke => {
@@ -45,6 +39,24 @@ pub(in crate::node) async fn serve<E: Env>(
             json(age(daemon, key, node).ok_or(NO_WITNESS)?.0)
         }
     }
+}
+
+/// Answers a request that has no credential.
+pub(in crate::node) async fn serve_unsigned<E: Env>(daemon: &NodeDaemon<E>, body: &[u8]) -> Json {
+    let is_valid = |Renewal { holder, token }: &Renewal| {
+        with(daemon, (holder.job, holder.attempt), |it, _| it.tokens.issued) == Some(Some(*token))
+    };
+    let renewal = serde_json::from_slice(body).ok().filter(is_valid);
+    grant(daemon, &renewal.ok_or("the request has no credential or valid token")?.holder).await
+}
+
+async fn grant<E: Env>(daemon: &NodeDaemon<E>, holder: &LeaseHolder) -> Json {
+    let key = (holder.job, holder.attempt);
+    if flurm_base::planted::is("host_grants_only_with_a_leader") {
+        let runs = crate::node::job::steps::is_allocated(&daemon.attempt(key.0, key.1)).await;
+        runs.ok_or("no controller answers")?;
+    }
+    json(with(daemon, key, |it, now| it.lease.witness.grant(&holder.node, now)) == Some(true))
 }
 
 /// The time since the last grant. Without an entry, this run has granted nothing that still matters.

@@ -40,23 +40,19 @@ pub(crate) struct Source<'a> {
     pub(crate) stepd: &'a Path,
 }
 
-/// Like [`load`], for a daemon that may have started before the driver of its devices.
-pub(crate) async fn load_at_start<E: Env>(
-    env: &E,
-    source: &Source<'_>,
-) -> Result<Inventory, NodeError> {
-    let inventory = load(env, source).await?;
-    if missing_files(env, &inventory.gres).await.is_empty() {
-        return Ok(inventory);
+/// Waits a while for missing device files. Returns whether any was missing.
+pub(crate) async fn await_files<E: Env>(env: &E, gres: &NodeGres) -> bool {
+    if missing_files(env, gres).await.is_empty() {
+        return false;
     }
     tracing::warn!("waiting up to {FILE_WAIT_S} s for device files");
     for _ in 0..FILE_WAIT_S {
         E::Rt::sleep(Duration::from_secs(1)).await;
-        if missing_files(env, &inventory.gres).await.is_empty() {
+        if missing_files(env, gres).await.is_empty() {
             break;
         }
     }
-    load(env, source).await
+    true
 }
 
 /// Combines gres.conf, detected GPUs and the counts in slurm.conf.

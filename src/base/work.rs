@@ -1,7 +1,8 @@
 //! A deterministic count of the work done in loops whose length a request can influence.
 //!
 //! Property tests and fuzzers [`limit`] it, which turns a runaway loop into a panic without
-//! measuring time. Elsewhere the budget is unlimited and a [`tick`] is one thread-local subtraction.
+//! measuring time. The scheduler reads [`counted`] to bound a pass. A [`tick`] is one thread-local
+//! subtraction.
 
 use std::cell::Cell;
 
@@ -23,6 +24,13 @@ pub fn tick() {
 pub fn count(iterations: usize) {
     let left = LEFT.get().checked_sub(iterations as u64);
     LEFT.set(left.expect("the work limit is exceeded"));
+}
+
+/// A running count for this thread. The difference of two, within one [`limit`] or outside all, is the
+/// work between them.
+#[inline]
+pub fn counted() -> u64 {
+    u64::MAX - LEFT.get()
 }
 
 /// Runs `work` with a budget of `most` iterations, and returns how many it counted.

@@ -10,15 +10,17 @@ use flurm_model::{
     PriorityCalculator, Start,
 };
 
-use crate::plan;
+use crate::pass::budget::Effort;
 use crate::preempt::suspended::cpus_blocked;
 use crate::snapshot::build::job_view;
-use crate::{ExpectedRelease, JobView, NodeView, Snapshot};
+use crate::{ExpectedRelease, JobView, NodeView, Policy, Snapshot, plan_under};
 
 /// Assumed run time of an unlimited job, as Slurm displays it.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
 /// Budget of pending job visits per forecast; beyond it, other pending jobs are ignored.
 const LOOKS_MAX: usize = 200_000;
+/// Allowances of work after which a forecast ignores other pending jobs. At twice as many it fails.
+const ALLOWANCES: u64 = 16;
 /// Minimum number of passes that the budget must allow for the whole queue to be simulated.
 const TIMES_MIN: usize = 50;
 /// Placeholder ID for a hypothetical job.
@@ -236,17 +238,31 @@ struct Projection {
 
 impl Projection {
     fn start_of(mut self, job: JobId, times_max: usize) -> Option<Forecast> {
-        for _ in 0..times_max {
+        let (effort, policy, mut places) =
+            (Effort::begin(), Policy::for_queries(), BTreeMap::new());
+        for _ in (0..times_max).take_while(|_| !effort.exceeds(2 * ALLOWANCES)) {
+            let is_hurried = effort.exceeds(ALLOWANCES);
+            if is_hurried {
+                self.snapshot.pending.retain(|waiting| waiting.id == job);
+            }
             self.update_releases();
-            let plan = plan(&self.snapshot);
+            flurm_base::work::count(self.snapshot.nodes.len() + self.snapshot.leaves.len());
+            let plan = plan_under(&self.snapshot, None, &policy);
             if let Some(start) = plan.starts.iter().find(|start| start.job == job) {
                 let Start { partition, placements, .. } = start.clone();
                 return Some(Forecast { start: self.snapshot.now, partition, placements });
             }
             for start in plan.starts {
-                self.start(start);
+                if places.is_empty() {
+                    places.extend(self.snapshot.nodes.iter().map(|it| it.name.clone()).zip(0..));
+                }
+                self.start(start, &places);
             }
             self.advance()?;
+            let planned = plan.planned.get(&job).filter(|_| is_hurried);
+            while planned.is_some_and(|it| self.snapshot.now < it.start) {
+                self.advance()?;
+            }
         }
         None
     }
@@ -273,7 +289,7 @@ impl Projection {
         self.snapshot.leaves = leaves;
     }
 
-    fn start(&mut self, start: Start) {
+    fn start(&mut self, start: Start, places: &BTreeMap<NodeName, usize>) {
         let Some(at) = self.snapshot.pending.iter().position(|job| job.id == start.job) else {
             return;
         };
@@ -296,8 +312,7 @@ impl Projection {
         }
         let mut parts = Vec::with_capacity(start.placements.len());
         for mut part in start.placements {
-            let place = self.snapshot.nodes.iter().position(|node| node.name == part.node);
-            let place = place.expect("placements name nodes of the snapshot");
+            let place = places[&part.node];
             let node = &mut self.snapshot.nodes[place];
             part.cpus = node
                 .cpus_blocked(part.cpus, part.cpus.div_ceil(node.cpus_per_core.max(1)) as usize);

@@ -8,6 +8,7 @@ use flurm_model::JobSpec;
 use crate::backfill::licenses::{LicenseCounts, LicenseTimeline};
 use crate::backfill::start_bounds::StartBounds;
 use crate::backfill::timeline::{Booking, Placed, Timeline, User};
+use crate::pass::budget::Effort;
 use crate::select::demand::Demand;
 use crate::select::place::place;
 use crate::select::reservations::ReservationFilter;
@@ -242,8 +243,8 @@ impl<'a> Backfill<'a> {
             }
             return true;
         }
-        let mut is_planned = false;
-        for _ in 0..request.tasks {
+        let (mut is_planned, effort) = (false, Effort::begin());
+        for _ in (0..request.tasks).take_while(|_| !effort.exceeds(1)) {
             if self.planned >= self.snapshot.planned_max && (is_planned || !request.is_first) {
                 break;
             }

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use flurm_base::{Span, Time};
+use flurm_base::{Span, Time, work};
 use flurm_model::Limit;
 use flurm_model::shape::allocation::MemoryNeed;
 
 use crate::backfill::profile::{Counts, Profile, Use};
+use crate::pass::budget::Effort;
 use crate::select::demand::Demand;
 use crate::select::place::{Share, place};
 use crate::select::reservations::ReservationFilter;
@@ -17,6 +18,9 @@ use crate::{NodeView, Snapshot};
 
 /// Assumed duration of an unlimited job; beyond every booking.
 pub(super) const UNLIMITED: Span = Span::secs(100 * 365 * 24 * 3600);
+
+/// Nodes that a scan of the timeline's arrays visits in the time of one operation.
+const SCANNED_PER_OPERATION: usize = 32;
 
 /// Per-node placements with their node indices.
 pub(crate) type Placed = Vec<(usize, Share)>;
@@ -167,6 +171,7 @@ impl Timeline {
     pub(crate) fn book(&mut self, from: Time, length: Span, placed: Placed, user: User) -> Booking {
         let until = from + length;
         let parts = parts_of(&self.present, &placed);
+        work::count(2 * parts.len());
         for (at, part) in &parts {
             self.profiles[*at].take(from, until, part);
             self.note_full(*at);
@@ -221,6 +226,7 @@ impl Timeline {
         let until = self.now + length;
         let planned: Vec<usize> =
             candidates.iter().filter(|at| self.booked[**at] > 0).copied().collect();
+        work::count(planned.len() + candidates.len() / SCANNED_PER_OPERATION);
         for at in &planned {
             show(&mut self.present[*at], self.profiles[*at].over(self.now, until));
         }
@@ -286,6 +292,8 @@ impl Timeline {
             true => members.iter().filter(suits).copied().collect(),
             false => Cow::Borrowed(members),
         };
+        let effort = Effort::begin();
+        work::count(members.len() / if demand.filters_nodes() { 4 } else { SCANNED_PER_OPERATION });
         let mut rooms = Capacities::new(self.profiles.len(), demand);
         let (profiles, full_until) = (&self.profiles, &self.full_until);
         let mut look = WindowSearch {
@@ -303,20 +311,20 @@ impl Timeline {
         // Steps that leave the window at its front, and those that come into it at its end.
         let mut gone = self.changes.range((Excluded(from), Unbounded));
         let mut coming = self.changes.range((Included(from + length), Unbounded)).peekable();
-        let mut at = from;
+        // A costly search tries ever fewer times, and always the last.
+        let (mut at, mut stride, mut untried) = (from, 1, 0);
         loop {
-            flurm_base::work::tick();
+            work::tick();
+            let next = gone.next().filter(|(next, _)| **next < self.now + UNLIMITED);
             let is_new = std::mem::take(&mut rooms.grew) || gate.opens_at(at);
-            if is_new
-                && rooms.may_suffice(demand)
-                && let Some(placed) = look.place(&suiting, &rooms, gate, at)
-            {
-                return Some((at, placed));
+            untried += usize::from(is_new && rooms.may_suffice(demand));
+            if untried >= stride || untried > 0 && next.is_none() {
+                if let Some(placed) = look.place(&suiting, &rooms, gate, at) {
+                    return Some((at, placed));
+                }
+                (untried, stride) = (0, if effort.exceeds(1) { 4 * stride } else { 1 });
             }
-            let (next, left) = gone.next()?;
-            if *next >= self.now + UNLIMITED {
-                return None;
-            }
+            let (next, left) = next?;
             at = *next;
             look.measure_all(left, at, &mut rooms);
             while let Some((_, come)) = coming.next_if(|(time, _)| **time < at + length) {
@@ -345,6 +353,7 @@ impl WindowSearch<'_> {
         gate: &ReservationFilter<'_>,
         at: Time,
     ) -> Option<Placed> {
+        work::count(suiting.len() / SCANNED_PER_OPERATION);
         let bounds = gate.bounds(at).ok()?;
         let allows = |node: &usize| bounds.is_open() || bounds.allow(&self.window[*node].name);
         let open = suiting.iter().copied().filter(|node| rooms.cpus[*node] > 0);
@@ -360,6 +369,7 @@ impl WindowSearch<'_> {
     }
 
     fn measure_all(&mut self, nodes: &[usize], from: Time, rooms: &mut Capacities) {
+        work::count(nodes.len() / SCANNED_PER_OPERATION);
         for node in nodes {
             if rooms.is_member[*node] {
                 self.measure(*node, from, rooms);
@@ -383,6 +393,7 @@ impl WindowSearch<'_> {
 
     #[inline(never)]
     fn measure_profile(&mut self, node: usize, from: Time, rooms: &mut Capacities) {
+        work::tick();
         let alone = self.demand.rows < 2;
         let (profile, view) = (&self.profiles[node], &mut self.window[node]);
         let until = from + self.length;

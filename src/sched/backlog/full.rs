@@ -104,12 +104,13 @@ fn conclude(
     sampled: SampledPlan,
     head: usize,
 ) -> FullPass {
-    let SampledPlan { plan, infeasible, selected, short_of_nodes, evaluations, .. } = sampled;
+    let SampledPlan { plan, infeasible, cursors, selected, short_of_nodes, evaluations, .. } =
+        sampled;
     let news = || plan.waiting.iter().filter(|why| why.is_news);
     let read = news().map(|why| (why.job, why.reason));
     let unread = news().flat_map(|why| sample.behind(why.job).map(|job| (job, why.reason)));
     let reasons = read.chain(unread).take(REASONS_MAX).collect();
     let first = crate::first_in_line(snapshot, head);
-    let hints = HeadHints::new(cluster, snapshot, &plan, &first, infeasible);
+    let hints = HeadHints::new(cluster, snapshot, &plan, &first, (infeasible, cursors));
     FullPass { plan, reasons, first, hints, selected, short_of_nodes, evaluations }
 }

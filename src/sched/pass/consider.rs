@@ -7,7 +7,6 @@ use flurm_model::{CLUSTER_VERSION_LIMITS, Limit, Reason};
 use crate::backfill::timeline::{Placed, length};
 use crate::pass::blocking::Lack;
 use crate::pass::placement::{NodeRequest, within};
-use crate::pass::plan::STARTS_MAX;
 use crate::pass::state::Pass;
 use crate::preempt::requests::{PreemptOutcome, PreemptRequest};
 use crate::select::reservations::ReservationFilter;
@@ -73,7 +72,7 @@ impl<'a> Pass<'a> {
         let NodeRequest { job, partition, .. } = request;
         let length = self.gap_needed(job, partition);
         for nth in started..job.tasks_startable {
-            if self.starts.len() >= STARTS_MAX {
+            if !self.may_start_more() {
                 self.is_cut = true;
                 return;
             }

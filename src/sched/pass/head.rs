@@ -10,6 +10,7 @@ use flurm_base::JobId;
 use flurm_model::{Cluster, Job, JobSpec, LimitUsage, NodeName, PartitionName, Start};
 
 use crate::backlog::capacity::Capacity;
+use crate::pass::budget::Cursors;
 use crate::pass::placement::NodeRequest;
 use crate::pass::state::Pass;
 use crate::{JobView, PartitionView, Plan, Policy, Snapshot};
@@ -28,6 +29,8 @@ pub struct HeadHints {
     infeasible: Infeasible,
     /// The basis of `infeasible`, unless that is empty.
     capacity: Option<Capacity>,
+    /// Where the next full pass goes on.
+    pub(crate) cursors: Cursors,
 }
 
 impl HeadHints {
@@ -36,7 +39,7 @@ impl HeadHints {
         snapshot: &Snapshot,
         plan: &Plan,
         first: &[JobId],
-        mut infeasible: Infeasible,
+        (mut infeasible, cursors): (Infeasible, Cursors),
     ) -> Self {
         infeasible.retain(|(job, _), _| !plan.planned.contains_key(job));
         // A job that does not fit may preempt others instead of waiting for its booking.
@@ -47,7 +50,8 @@ impl HeadHints {
         let booked = BTreeMap::from_iter(jobs.map(|job| (job.id, Arc::clone(&job.spec))));
         let nodes = BTreeSet::from_iter(booked.keys().flat_map(|job| &plan.planned[job].nodes));
         let capacity = (!infeasible.is_empty()).then(|| Capacity::of(cluster));
-        Self { booked, booked_nodes: nodes.into_iter().cloned().collect(), infeasible, capacity }
+        let booked_nodes = nodes.into_iter().cloned().collect();
+        Self { booked, booked_nodes, infeasible, capacity, cursors }
     }
 
     /// Whether a job that was infeasible may fit by now, as after nodes have returned to service.
@@ -179,10 +183,11 @@ impl<'a> Pass<'a> {
         }
     }
 
-    fn halt(&mut self, partition: &'a PartitionView) {
-        self.halted.insert(partition.conf.name.as_str());
-        self.reserved.extend(&partition.nodes);
-        self.candidates.clear();
+    pub(super) fn halt(&mut self, partition: &'a PartitionView) {
+        if self.halted.insert(partition.conf.name.as_str()) {
+            self.reserved.extend(&partition.nodes);
+            self.candidates.clear();
+        }
     }
 
     fn is_halted(&self, partition: &PartitionView) -> bool {

@@ -31,6 +31,7 @@
 
 mod blocking;
 mod booking;
+pub(crate) mod budget;
 mod consider;
 mod end_time;
 mod evaluation;

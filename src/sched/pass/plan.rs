@@ -163,8 +163,15 @@ impl<'a> Pass<'a> {
         each: &mut impl FnMut(&mut Self, &'a JobView, &'a PartitionView),
     ) -> bool {
         flurm_base::work::tick();
-        if self.starts.len() < STARTS_MAX {
-            each(self, job, partition);
+        if self.may_start_more() {
+            match self.budget.admit(job.spec.uid) {
+                Some(part) => {
+                    each(self, job, partition);
+                    self.budget.charge(job.spec.uid, part);
+                }
+                None if self.ineligible(job).is_some() => each(self, job, partition),
+                None => self.skip(job, partition),
+            }
             // Later jobs must not take the victims' resources, and free capacity is unknown after a
             // start over suspended jobs. The next pass has accurate state for both.
             if self.preempt.is_none() && !self.starts_on_suspended {
@@ -173,6 +180,21 @@ impl<'a> Pass<'a> {
         }
         self.is_cut = true;
         false
+    }
+
+    pub(super) fn may_start_more(&self) -> bool {
+        self.starts.len() < STARTS_MAX && !self.budget.is_spent_on_starts()
+    }
+
+    /// Leaves an entry to a later pass, because its user's allowance of work is spent.
+    fn skip(&mut self, job: &JobView, partition: &'a PartitionView) {
+        flurm_base::sometimes!("a pass reached its work limit for a user");
+        if self.hints.is_some() {
+            self.halt(partition);
+        } else if self.predicted.is_none() {
+            let reason = if job.reason == Reason::None { Reason::Priority } else { job.reason };
+            self.explain(job, reason, String::new());
+        }
     }
 
     /// Decides one entry of the queue.

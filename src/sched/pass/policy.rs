@@ -28,6 +28,8 @@ pub struct Policy {
     pub evaluation_depth: usize,
     /// See [`Policy::with_state`].
     pub(crate) state: Option<State>,
+    /// See [`Policy::with_work_limit`].
+    pub(crate) cursors: Option<super::budget::Cursors>,
 }
 
 /// The version of the cluster that a pass schedules.
@@ -95,6 +97,17 @@ impl Policy {
     #[must_use]
     pub fn with_state(self, cluster: &Cluster) -> Self {
         Self { state: Some(State(cluster.clone())), ..self }
+    }
+
+    /// Limits the work for each user's jobs. A full pass goes on where that of `last` has stopped.
+    #[must_use]
+    pub fn with_work_limit(self, last: &crate::HeadHints) -> Self {
+        Self { cursors: Some(last.cursors.clone()), ..self }
+    }
+
+    /// The rules for a pass that answers a query.
+    pub(crate) fn for_queries() -> Self {
+        Self::default().with_work_limit(&crate::HeadHints::default())
     }
 
     pub(crate) fn cluster(&self) -> Option<&Cluster> {

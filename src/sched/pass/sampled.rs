@@ -4,6 +4,7 @@ use flurm_base::JobId;
 use flurm_model::LimitUsage;
 
 use crate::backfill::plan::Backfill;
+use crate::pass::budget::Cursors;
 use crate::pass::head::Infeasible;
 use crate::pass::state::Pass;
 use crate::{JobView, PartitionView, Plan, Policy, Snapshot};
@@ -15,6 +16,7 @@ pub(crate) struct SampledPlan {
     /// The last jobs of their classes that had an effect, in queue order.
     pub(crate) open: Vec<JobId>,
     pub(crate) infeasible: Infeasible,
+    pub(crate) cursors: Cursors,
     pub(crate) selected: Vec<Vec<flurm_model::Chosen>>,
     pub(crate) short_of_nodes: Vec<JobId>,
     pub(crate) evaluations: Vec<flurm_model::Evaluation>,
@@ -38,7 +40,16 @@ pub(crate) fn plan_sampled(
     let infeasible = std::mem::take(&mut pass.infeasible);
     let selected = std::mem::take(&mut pass.selected);
     let short_of_nodes = pass.blocking.short_of_nodes.iter().copied().collect();
-    SampledPlan { plan: pass.finish(), open, infeasible, selected, short_of_nodes, evaluations }
+    let cursors = pass.budget.cursors();
+    SampledPlan {
+        plan: pass.finish(),
+        open,
+        infeasible,
+        cursors,
+        selected,
+        short_of_nodes,
+        evaluations,
+    }
 }
 
 impl<'a> Pass<'a> {

@@ -13,6 +13,7 @@ use crate::backfill::plan::Backfill;
 use crate::backfill::timeline::Placed;
 use crate::pass::blocking::Blocking;
 use crate::pass::booking::Deferred;
+use crate::pass::budget::Budget;
 use crate::pass::head::{HeadHints, Infeasible};
 use crate::pass::placement::Candidates;
 use crate::pass::plan::{Explanation, Plan};
@@ -21,6 +22,9 @@ use crate::pass::starts::FreeCpus;
 use crate::preempt::requests::PreemptPlanner;
 use crate::preempt::victims::Preempt;
 use crate::{JobView, NodeView, PartitionView, Policy, Snapshot};
+
+/// Time after which passes go through the jobs beyond their work limit again, as for `bf_interval`.
+const SWEEP_PAUSE: Span = Span::secs(30);
 
 /// Whether the job or its partition excludes other users from the job's nodes.
 pub(crate) fn is_tenant_exclusive(job: &JobView, partition: &PartitionView) -> bool {
@@ -118,6 +122,7 @@ pub(crate) struct Pass<'a> {
     /// Whether the pass ends once no further job can start.
     pub(super) ends_early: bool,
     pub(super) free_cpus: FreeCpus,
+    pub(super) budget: Budget<'a>,
 }
 
 impl<'a> Pass<'a> {
@@ -178,6 +183,7 @@ impl<'a> Pass<'a> {
             busy_until: BTreeMap::new(),
             ends_early: false,
             free_cpus: FreeCpus::default(),
+            budget: Budget::new(policy.cursors.as_ref()),
         }
     }
 
@@ -195,6 +201,10 @@ impl<'a> Pass<'a> {
                 None => Amounts::placed(&job.spec, parts),
             };
             ledger.start(&job.spec, &partition.conf.name, amounts, job.time_limit);
+        }
+        // The start of a component may be rolled back.
+        if job.het.is_none() {
+            self.budget.charge_start();
         }
         self.quotas.start(partition, &placed);
         let user = (job.spec.tenant(), is_tenant_exclusive(job, partition));
@@ -289,7 +299,11 @@ impl<'a> Pass<'a> {
         let room = self.snapshot.room.again_at.filter(|_| has_waiting);
         let pauses = self.policy.paused.values().copied().chain(self.again_at);
         let kept = self.snapshot.reservations.iter().filter(|one| one.is_for_restart());
-        let pauses = pauses.chain(kept.map(|one| one.end));
+        let sweep = self.budget.has_skipped.then(|| match self.budget.cursors().is_empty() {
+            true => self.snapshot.now + SWEEP_PAUSE,
+            false => self.snapshot.now,
+        });
+        let pauses = pauses.chain(kept.map(|one| one.end)).chain(sweep);
         room.into_iter().chain(self.snapshot.switch_waits()).chain(pauses).min()
     }
 

@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::Policy;
+use crate::pass::budget::Effort;
 use crate::preempt::victims::{ProjectedNodes, Victim};
 
 /// Largest effective `reorder_count`.
@@ -28,7 +29,7 @@ pub(super) struct Selection<'s> {
 impl Selection<'_> {
     /// Returns the victims among `candidates`, or `None` if all of them do not suffice.
     pub(super) fn choose<'v>(mut self, candidates: &[&'v Victim]) -> Option<Vec<&'v Victim>> {
-        let rules = self.policy.preemption;
+        let (rules, effort) = (self.policy.preemption, Effort::begin());
         let mut order = self.relevant(candidates, &self.allowed.iter().copied().collect());
         let reorders = rules.reorder_count.unwrap_or(1).min(REORDERS_MAX) as usize + 1;
         let reorders = reorders.min(order.len().checked_sub(1)?);
@@ -36,7 +37,8 @@ impl Selection<'_> {
         if flurm_base::planted::is("sched_preempts_every_candidate") {
             return Some(order);
         }
-        for _ in 0..reorders {
+        // The victims so far suffice, so a costly search can stop making them fewer.
+        for _ in (0..reorders).take_while(|_| !effort.exceeds(4)) {
             order[..count].rotate_right(1);
             if !rules.is_strict {
                 order[1..count].sort_by_cached_key(|one| Reverse(overlap(one, &selected)));
@@ -45,7 +47,7 @@ impl Selection<'_> {
         }
         let mut victims = self.relevant(&order[..count], &selected);
         // Only jobs whose cores are needed are suspended.
-        for nth in (0..victims.len()).rev() {
+        for nth in (0..victims.len()).rev().take_while(|_| !effort.exceeds(4)) {
             if is_suspendable(victims[nth]) {
                 let spared = victims.remove(nth);
                 if self.nodes_without(&victims).is_none() {
@@ -83,6 +85,7 @@ impl Selection<'_> {
             return None;
         }
         let gone: Vec<&Victim> = self.suspended.iter().chain(victims).copied().collect();
+        flurm_base::work::count(gone.len());
         let demands = self.request.demands_without(self.snapshot, victims);
         let placed = self.nodes.place_without(&demands, self.allowed, &gone)?;
         Some(placed.into_iter().map(|(at, _)| at).collect())

@@ -114,7 +114,8 @@ fn place_in_rows(
     counts.limit = demand.spread_limit;
     counts.required = demand.required.len();
     let filters = demand.filters_nodes();
-    let suitable = candidates.iter().filter(|at| !filters || demand.suits(&nodes[**at]));
+    let counted = candidates.iter().inspect(|_| flurm_base::work::tick());
+    let suitable = counted.filter(|at| !filters || demand.suits(&nodes[**at]));
     let open = suitable.filter_map(|at| {
         let mut candidate = demand.candidate(&nodes[*at], rows)?;
         candidate.position = *at;
@@ -159,6 +160,7 @@ fn place_alike(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Opt
     // A constraint can list hundreds of alternatives that select the same nodes.
     let mut tried = BTreeSet::new();
     demand.constraint.same.iter().find_map(|same| {
+        flurm_base::work::count(candidates.len() / 4);
         let alike = |at: &&usize| same.met_by(&nodes[**at].features);
         let alike: Vec<usize> = candidates.iter().filter(alike).copied().collect();
         tried.insert(alike.clone()).then(|| place_anywhere(&plain, nodes, &alike))?

@@ -4,11 +4,12 @@
 //! few blocks of the next smaller kind as its size allows. Here the latter are called parts.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::Locality;
 use super::locality::{ByLeaf, Failure, Member, leaves_taken, take_lighter, take_members};
+use super::offer::{Offer, Rank};
 use super::selection::Selection;
 use super::strategy::take_required;
 use crate::Fabric;
@@ -32,7 +33,7 @@ pub(super) fn take(
         segment.into_iter().for_each(|size| selection.aim_at_segment((1, 1), size));
         take_required(selection, &all).ok_or(Failure::Final)?;
         open.values_mut().for_each(|own| own.retain(|at| !selection.offers[*at].node.required));
-        let block = choose_block(selection, fabric, shape, (&open, 0), |_| true)?;
+        let block = choose_block(selection, fabric, shape, &open)?;
         return fill(selection, fabric, shape, (&open, 0), block);
     }
     if all.iter().any(|at| selection.offers[*at].node.required) {
@@ -41,36 +42,50 @@ pub(super) fn take(
     let footprint =
         if locality.spreads_segments { size.next_multiple_of(fabric.block_size) } else { size };
     let span = locality.consolidates_segments.then(|| Shape::of(fabric, footprint * count).block);
-    let mut home: Option<Vec<usize>> = None;
+    let (mut home, mut fitting, mut previous) = (None::<Vec<usize>>, BTreeSet::new(), None);
     for nth in 1..=count {
         selection.aim_at_segment((nth, count), size);
         let first = selection.taken.len();
-        let has_room = |block: &Range<usize>| {
-            let around = span.filter(|_| nth == 1).map(|span| aligned(block.start, span));
-            around.is_none_or(|around| {
-                open.range(around).map(|it| it.1.len()).sum::<usize>() >= nodes
-            })
-        };
-        let filled =
-            choose_block(selection, fabric, shape, (&open, first), has_room).and_then(|block| {
-                if let Some(around) =
-                    span.filter(|_| nth == 1).map(|span| aligned(block.start, span))
-                {
-                    open.retain(|leaf, _| around.contains(leaf));
-                    home = Some(
-                        BTreeSet::from_iter(open.values().flatten().copied()).into_iter().collect(),
-                    );
-                }
-                fill(selection, fabric, shape, (&open, first), block)
-            });
-        filled.map_err(|failure| home.take().map_or(failure, Failure::Within))?;
-        for leaf in leaves_taken(selection, fabric, first) {
-            let is_open =
-                |at: &usize| !locality.spreads_segments && !selection.taken[first..].contains(at);
+        if let Some(start) = previous {
+            // All segments need the same, so only the block of the last one has changed.
+            fitting.extend(preference(selection, shape, &open, start));
+        } else {
+            fitting = fitting_blocks(selection, shape, &open);
+            if let Some(span) = span {
+                let around = consolidate(&fitting, &open, span, nodes).ok_or(Failure::Final)?;
+                open.retain(|leaf, _| around.contains(leaf));
+                fitting = fitting_blocks(selection, shape, &open);
+                let own = BTreeSet::from_iter(open.values().flatten().copied());
+                home = Some(own.into_iter().collect());
+            }
+        }
+        let mut failed = |failure| home.take().map_or(failure, Failure::Within);
+        let (.., Reverse(start)) = fitting.pop_first().ok_or_else(|| failed(Failure::Final))?;
+        fill(selection, fabric, shape, (&open, first), aligned(start, shape.block))
+            .map_err(failed)?;
+        let taken = BTreeSet::from_iter(&selection.taken[first..]);
+        for leaf in BTreeSet::from_iter(leaves_taken(selection, fabric, first)) {
+            let is_open = |at: &usize| !locality.spreads_segments && !taken.contains(at);
             open.entry(leaf).or_default().retain(is_open);
         }
+        previous = Some(start);
     }
     Ok(())
+}
+
+/// The run of `span` base blocks around the best block that has `nodes` open nodes in it.
+fn consolidate(
+    fitting: &BTreeSet<Preference>,
+    open: &ByLeaf<usize>,
+    span: usize,
+    nodes: usize,
+) -> Option<Range<usize>> {
+    let mut tried = BTreeSet::new();
+    let mut runs = fitting.iter().map(|(.., Reverse(start))| aligned(*start, span));
+    runs.find(|run| {
+        tried.insert(run.start)
+            && open.range(run.clone()).map(|it| it.1.len()).sum::<usize>() >= nodes
+    })
 }
 
 /// The run of `length` base blocks that contains `leaf`.
@@ -108,10 +123,9 @@ fn choose_block(
     selection: &Selection<'_>,
     fabric: &Fabric,
     shape: Shape,
-    (open, first): Progress<'_>,
-    is_allowed: impl Fn(&Range<usize>) -> bool,
+    open: &ByLeaf<usize>,
 ) -> Result<Range<usize>, Failure> {
-    let required = leaves_taken(selection, fabric, first);
+    let required = leaves_taken(selection, fabric, 0);
     if let Some(block) = required.first().map(|leaf| aligned(*leaf, shape.block)) {
         return required
             .iter()
@@ -119,26 +133,44 @@ fn choose_block(
             .then_some(block)
             .ok_or(Failure::Final);
     }
+    let best = fitting_blocks(selection, shape, open).pop_first();
+    best.map(|(.., Reverse(start))| aligned(start, shape.block)).ok_or(Failure::Final)
+}
+
+/// A block's lightest rank, its open nodes and its first base block. The least is the best.
+type Preference = (Rank, usize, Reverse<usize>);
+
+fn fitting_blocks(
+    selection: &Selection<'_>,
+    shape: Shape,
+    open: &ByLeaf<usize>,
+) -> BTreeSet<Preference> {
     let starts: BTreeSet<usize> = open.keys().map(|leaf| leaf - leaf % shape.block).collect();
-    let blocks = starts.into_iter().map(|start| aligned(start, shape.block)).filter(is_allowed);
-    let fitting = blocks.filter_map(|block| {
-        flurm_base::work::tick();
-        let nodes_in = |range| open.range(range).map(|(_, own)| own.len()).sum::<usize>();
-        let parts = block.clone().step_by(shape.part).map(|it| nodes_in(aligned(it, shape.part)));
-        let mut parts: Vec<usize> = parts.collect();
-        let total: usize = parts.iter().sum();
-        // As in Slurm, an incomplete last part of the whole topology does not count.
-        parts.truncate(shape.parts_max.map_or(usize::MAX, |_| shape.block / shape.part));
-        parts.sort_unstable_by_key(|nodes| Reverse(*nodes));
-        let usable: usize = parts.iter().take(shape.parts_max.unwrap_or(usize::MAX)).sum();
-        let offers =
-            || open.range(block.clone()).flat_map(|it| it.1).map(|at| &selection.offers[*at]);
-        let fits = usable >= selection.nodes_missing()
-            && offers().map(|offer| offer.cpus).sum::<u64>() >= selection.cpus_missing;
-        let rank = offers().map(super::offer::Offer::rank).min().filter(|_| fits)?;
-        Some((rank, total, Reverse(block.start)))
-    });
-    fitting.min().map(|(.., Reverse(start))| aligned(start, shape.block)).ok_or(Failure::Final)
+    starts.into_iter().filter_map(|start| preference(selection, shape, open, start)).collect()
+}
+
+/// `None` if the job or its segment does not fit in the block that begins at `start`.
+fn preference(
+    selection: &Selection<'_>,
+    shape: Shape,
+    open: &ByLeaf<usize>,
+    start: usize,
+) -> Option<Preference> {
+    let block = aligned(start, shape.block);
+    let nodes_in = |range| open.range(range).map(|(_, own)| own.len()).sum::<usize>();
+    let parts = block.clone().step_by(shape.part).map(|it| nodes_in(aligned(it, shape.part)));
+    let mut parts: Vec<usize> = parts.collect();
+    let total: usize = parts.iter().sum();
+    flurm_base::work::count(parts.len() + total / 8);
+    // As in Slurm, an incomplete last part of the whole topology does not count.
+    parts.truncate(shape.parts_max.map_or(usize::MAX, |_| shape.block / shape.part));
+    parts.sort_unstable_by_key(|nodes| Reverse(*nodes));
+    let usable: usize = parts.iter().take(shape.parts_max.unwrap_or(usize::MAX)).sum();
+    let offers = || open.range(block.clone()).flat_map(|it| it.1).map(|at| &selection.offers[*at]);
+    let fits = usable >= selection.nodes_missing()
+        && offers().map(|offer| offer.cpus).sum::<u64>() >= selection.cpus_missing;
+    let rank = offers().map(Offer::rank).min().filter(|_| fits)?;
+    Some((rank, total, Reverse(start)))
 }
 
 /// Takes nodes of `block` until the job or its segment is complete.
@@ -149,13 +181,10 @@ fn fill(
     (open, first): Progress<'_>,
     block: Range<usize>,
 ) -> Result<(), Failure> {
-    let parts_of =
-        |leaves: &BTreeSet<usize>| BTreeSet::from_iter(leaves.iter().map(|it| it / shape.part));
-    let exceeds = |leaves: &BTreeSet<usize>| {
-        shape.parts_max.is_some_and(|most| parts_of(leaves).len() > most)
-    };
+    let parts_of = |leaves: &[usize]| BTreeSet::from_iter(leaves.iter().map(|it| it / shape.part));
+    let exceeds = |parts: &BTreeSet<usize>| shape.parts_max.is_some_and(|most| parts.len() > most);
     let required = selection.taken.len();
-    if exceeds(&BTreeSet::from_iter(leaves_taken(selection, fabric, first))) {
+    if exceeds(&parts_of(&leaves_taken(selection, fabric, first))) {
         return Err(Failure::Final);
     }
     if selection.is_over() {
@@ -165,34 +194,61 @@ fn fill(
     let mut members = take_lighter(selection, fabric, offers).ok_or(Failure::Unlucky)?;
     // As in Slurm, required nodes attract the others only where the number of parts is limited.
     let attracting = if shape.parts_max.is_some() { first } else { required };
-    let mut used = BTreeSet::from_iter(leaves_taken(selection, fabric, attracting));
-    if exceeds(&used) {
+    let used = leaves_taken(selection, fabric, attracting);
+    let mut entered = parts_of(&used);
+    if exceeds(&entered) {
         return Err(Failure::Unlucky);
     }
-    for leaf in &used {
-        take_members(selection, &members.remove(leaf).unwrap_or_default());
-    }
-    let part_sizes: ByLeaf<Member> = members.clone();
-    while !selection.is_over() {
-        let (wanted, entered) = (selection.nodes_wanted(), parts_of(&used));
-        // What fits the rest comes first, the smallest of those, or else the largest.
-        let fit = |nodes: usize| {
-            (nodes < wanted, if nodes < wanted { usize::MAX - nodes } else { nodes })
-        };
-        let best = members.iter().min_by_key(|(leaf, own)| {
-            let of_part = shape.parts_max.map(|_| {
-                let nodes =
-                    part_sizes.range(aligned(**leaf, shape.part)).map(|it| it.1.len()).sum();
-                (!entered.contains(&(**leaf / shape.part)), fit(nodes))
-            });
-            (of_part, fit(own.len()), Reverse(**leaf))
-        });
-        let Some(leaf) = best.map(|(leaf, _)| *leaf) else { break };
-        used.insert(leaf);
-        if exceeds(&used) {
-            break;
-        }
+    for leaf in BTreeSet::from_iter(used) {
         take_members(selection, &members.remove(&leaf).unwrap_or_default());
     }
+    let mut part_sizes = BTreeMap::<usize, usize>::new();
+    members
+        .iter()
+        .for_each(|(at, own)| *part_sizes.entry(at / shape.part).or_default() += own.len());
+    let key = |entered: &BTreeSet<usize>, (leaf, own): (&usize, &Vec<Member>)| {
+        let part = leaf / shape.part;
+        let of_part = shape.parts_max.map(|_| (!entered.contains(&part), part_sizes[&part]));
+        let (is_new, nodes) = of_part.unwrap_or_default();
+        (is_new, nodes, own.len(), Reverse(*leaf))
+    };
+    let mut leaves: Leaves = members.iter().map(|it| key(&entered, it)).collect();
+    while !selection.is_over() {
+        let Some(best @ (.., Reverse(leaf))) = best_leaf(&leaves, selection.nodes_wanted()) else {
+            break;
+        };
+        leaves.remove(&best);
+        let own = members.remove(&leaf).unwrap_or_default();
+        if !entered.contains(&(leaf / shape.part)) {
+            let siblings = || members.range(aligned(leaf, shape.part));
+            siblings().for_each(|it| _ = leaves.remove(&key(&entered, it)));
+            entered.insert(leaf / shape.part);
+            leaves.extend(siblings().map(|it| key(&entered, it)));
+        }
+        if exceeds(&entered) {
+            break;
+        }
+        take_members(selection, &own);
+    }
     selection.suffices().then_some(()).ok_or(Failure::Unlucky)
+}
+
+/// Whether a base block's part has not been entered, the nodes of that part, its own, and its index.
+type Leaf = (bool, usize, usize, Reverse<usize>);
+type Leaves = BTreeSet<Leaf>;
+
+/// Parts that have been entered come first. Among parts, and then among their base blocks, the
+/// smallest that has the `wanted` nodes is the best, or else the largest.
+fn best_leaf(leaves: &Leaves, wanted: usize) -> Option<Leaf> {
+    flurm_base::work::tick();
+    let (first, last, most) = (Reverse(usize::MAX), Reverse(0), usize::MAX);
+    let tightest = |least: Leaf, fitting: Leaf, end: Leaf| {
+        leaves.range(fitting..=end).next().or_else(|| leaves.range(least..=end).next_back())
+    };
+    let &(is_new, ..) = leaves.first()?;
+    let of_parts = |nodes| (is_new, nodes, 0, first);
+    let &(_, part, ..) = tightest(of_parts(0), of_parts(wanted), (is_new, most, most, last))?;
+    let of_part = |nodes| (is_new, part, nodes, first);
+    let &(_, _, own, _) = tightest(of_part(0), of_part(wanted), (is_new, part, most, last))?;
+    leaves.range(of_part(own)..).next().copied()
 }

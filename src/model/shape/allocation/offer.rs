@@ -16,6 +16,9 @@ pub(super) struct Offer {
     pub(super) devices: Option<Box<Devices>>,
 }
 
+/// See [`Offer::rank`].
+pub(super) type Rank = (u32, u8);
+
 impl Offer {
     /// `None` if the job cannot use the node.
     pub(super) fn of(needs: &Needs, node: Candidate, rooms: Rooms<'_>) -> Option<Self> {
@@ -40,7 +43,7 @@ impl Offer {
     }
 
     /// Among equal weights, nodes with more GPUs beside free cores come first.
-    pub(super) fn rank(&self) -> (u32, u8) {
+    pub(super) fn rank(&self) -> Rank {
         let near = self.devices.as_ref().map_or(0, |devices| devices.gpus_near);
         (self.node.weight, u8::MAX - near)
     }

@@ -14,8 +14,10 @@ use flurm_model::{
     Cluster, Hold, JobSpec, Limit, LimitUsage, PartitionConf, PartitionName, PartitionState, Reason,
 };
 
+use crate::pass::budget::Effort;
 use crate::select::shortage::summary;
-use crate::{Blocker, Cause, Diagnoser, JobView, NodeView, Snapshot, plan};
+use crate::{Blocker, Cause, Diagnoser, JobView, NodeView, Snapshot};
+use crate::{Policy, plan_under};
 
 /// Bound on the obstacle search; exceeds the number a job can have.
 const OBSTACLES_MAX: usize = 24;
@@ -223,12 +225,15 @@ impl Trials<'_> {
         if self.left == 0 {
             return false;
         }
-        self.left -= 1;
+        let effort = Effort::begin();
         let mut changed = self.whole.clone();
         let job = &mut changed.pending[self.at];
         change(job);
         let id = job.id;
-        plan(&changed).starts.iter().any(|start| start.job == id)
+        let starts = plan_under(&changed, None, &Policy::for_queries()).starts;
+        // A costly trial counts as several.
+        self.left = self.left.saturating_sub(if effort.exceeds(1) { TRIALS_MAX / 4 } else { 1 });
+        starts.iter().any(|start| start.job == id)
     }
 
     fn suggestions(&mut self) -> Vec<Suggestion> {

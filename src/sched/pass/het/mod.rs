@@ -56,6 +56,7 @@ impl<'a> Pass<'a> {
                 .for_each(|one| self.explain(one, Reason::Priority, String::new()));
         }
         self.book_deferred();
+        flurm_base::work::count(2 * self.nodes.len() + pending.len() / 32 * members.len());
         let before = self.checkpoint();
         let start = members.iter().all(|one| self.start_anywhere(one));
         self.apart.clear();

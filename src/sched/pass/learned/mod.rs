@@ -15,7 +15,6 @@ mod tests;
 use flurm_base::{JobId, Span, Time};
 
 use crate::pass::placement::NodeRequest;
-use crate::pass::plan::STARTS_MAX;
 use crate::pass::queue::{Entry, is_same_level};
 use crate::pass::state::Pass;
 use crate::{JobView, PartitionView, Policy};
@@ -101,7 +100,7 @@ impl<'a> Pass<'a> {
             if may_overrun { (predicted - OVERLAP).max(Span::secs(1)).min(full) } else { full };
         let started = self.started.get(&job.id).copied().unwrap_or(0);
         for _ in started..job.tasks_startable.min(job.tasks) {
-            if self.starts.len() >= STARTS_MAX
+            if !self.may_start_more()
                 || self.lacks_cpus(job, length)
                 || self.waits_for(job, partition).is_some()
                 || self.is_paused(partition)

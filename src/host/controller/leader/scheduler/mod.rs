@@ -196,14 +196,14 @@ impl<E: Env> Task<E> {
             && input.backlog.is_none()
             && input.cluster.holding().nth(INLINE_RUNNING_MAX).is_none();
         if is_trivial {
-            return (work::full(input, &published, explains, &audit), false);
+            return (work::full(input, &self.hints, &published, explains, &audit), false);
         }
         if has_heads {
             self.backlog.clone_from(&input.backlog);
         }
-        let is_copy = self.backlog.is_some();
+        let (is_copy, last) = (self.backlog.is_some(), Arc::clone(&self.hints));
         let mut pass = Box::pin(blocking::<E, _>(move || {
-            let outcome = work::full(input, &published, explains, &audit);
+            let outcome = work::full(input, &last, &published, explains, &audit);
             FullOutcome { backlog: outcome.backlog.filter(|_| !is_copy), ..outcome }
         }));
         let mut watch = self.controller.raft().watch();

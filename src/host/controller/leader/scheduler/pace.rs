@@ -11,7 +11,7 @@ static COOLDOWN_MIN: Knob<Span> =
     Knob::new("host.leader.plan_rest_min", Span(0), Span(0), Span::millis(300));
 /// Maximum cooldown after a full pass, unless the pass itself took longer.
 static COOLDOWN_MAX: Knob<Span> =
-    Knob::new("host.leader.plan_rest_max", Span::secs(2), Span::millis(300), Span::secs(2));
+    Knob::new("host.leader.plan_rest_max", Span::secs(1), Span::millis(300), Span::secs(2));
 /// Duration from which a full pass is slow.
 static SLOW: Knob<Span> =
     Knob::new("host.leader.plan_long", Span::millis(5), Span(0), Span::millis(20));
@@ -293,7 +293,8 @@ mod tests {
             (10, 5, idle, [0, 0]),
             (10, 40, starts, [40, 40]),
             (10, 40, idle, [40, 120]),
-            (10, 1_500, idle, [1_500, 2_000]),
+            (10, 400, idle, [400, 1_000]),
+            (10, 1_500, idle, [1_500, 1_500]),
             (LONG, 4, idle, [36, 76]),
             (LONG, 4, starts, [4, 4]),
             (LONG, 4, Progress { is_unfinished: true, ..idle }, [4, 4]),

@@ -110,7 +110,7 @@ pub(super) fn head(input: Input, hints: &HeadHints) -> HeadOutcome {
     let Ok(Some(backlog)) = indexed else { return HeadOutcome::default() };
     let pass = contain(|| {
         let policy = flurm_ctld::scheduling_policy(&conf, &cluster, now);
-        backlog.plan_head(now, &policy, hints, HEAD.get())
+        backlog.plan_head(now, &policy.with_work_limit(hints), hints, HEAD.get())
     });
     let pass = pass.unwrap_or_default();
     HeadOutcome {
@@ -124,6 +124,7 @@ pub(super) fn head(input: Input, hints: &HeadHints) -> HeadOutcome {
 /// Runs a full pass. `explains` is `ExplainInQueue`.
 pub(super) fn full(
     input: Input,
+    last: &HeadHints,
     published: &StartEstimates,
     explains: bool,
     audit: &Mutex<ForecastAudit>,
@@ -138,7 +139,7 @@ pub(super) fn full(
                 Some(backlog) => backlog.advance(Arc::clone(&cluster)),
                 None => Backlog::of(Arc::clone(&cluster)),
             };
-            let policy = flurm_ctld::scheduling_policy(&conf, &cluster, now);
+            let policy = flurm_ctld::scheduling_policy(&conf, &cluster, now).with_work_limit(last);
             let sizes = SampleSizes { full: SAMPLE.get(), head: HEAD.get() };
             let (planned, found) = backlog.plan(now, &policy, sizes);
             (kept, culprits) = (worth_keeping(backlog, &cluster), found);

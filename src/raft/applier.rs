@@ -17,6 +17,7 @@ use crate::config::Config;
 use crate::machine::{SnapshotChunks, StateMachine};
 use crate::statistics::Recorder;
 use crate::storage::observer::{self, Visible};
+use crate::storage::reserve;
 use crate::storage::snapshot::SNAPSHOT_FILE;
 use crate::storage::snapshot_file::{self, CHUNK_BYTES, Draft, FileOf, SnapshotFile};
 use crate::storage::stored::StoredLogId;
@@ -34,6 +35,8 @@ pub(crate) struct Progress {
     pub(crate) applied: AtomicU64,
     /// Total size of the commands applied since the last snapshot started.
     pub(crate) bytes: AtomicU64,
+    /// What `bytes` had reached when it was reset to start a snapshot, until one is complete.
+    bytes_before_request: AtomicU64,
     /// Size of the last snapshot that was built or restored.
     pub(crate) snapshot_bytes: AtomicU64,
     /// Whether `bytes` has made a snapshot due.
@@ -44,11 +47,30 @@ pub(crate) struct Progress {
     pub(crate) is_building: AtomicBool,
     /// Whether a snapshot is being restored.
     pub(crate) is_restoring: AtomicBool,
+    /// Whether the data directory is nearly full.
+    pub(crate) is_short_of_space: AtomicBool,
     /// Counters for monitoring.
     pub(crate) recorder: Arc<Recorder>,
 }
 
 impl Progress {
+    /// An estimate: the last snapshot, and all commands since.
+    pub(crate) fn next_snapshot_bytes(&self) -> u64 {
+        let parts = [&self.snapshot_bytes, &self.bytes_before_request, &self.bytes];
+        parts.iter().map(|it| it.load(Ordering::Acquire)).sum()
+    }
+
+    /// Counts towards the next snapshot from now on.
+    pub(crate) fn reset_bytes(&self) {
+        let bytes = self.bytes.swap(0, Ordering::AcqRel);
+        self.bytes_before_request.fetch_add(bytes, Ordering::AcqRel);
+    }
+
+    fn set_snapshot_bytes(&self, bytes: u64) {
+        self.snapshot_bytes.store(bytes, Ordering::Release);
+        self.bytes_before_request.store(0, Ordering::Release);
+    }
+
     /// The current thresholds for snapshots.
     pub(crate) fn compaction(&self, config: &Config) -> Compaction {
         Compaction::of(config, self.snapshot_bytes.load(Ordering::Acquire))
@@ -233,7 +255,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
     async fn get_snapshot_builder(&mut self) -> Builder<E> {
         self.progress.is_building.store(true, Ordering::Release);
         self.progress.is_requested.store(false, Ordering::Release);
-        self.progress.bytes.store(0, Ordering::Release);
+        self.progress.reset_bytes();
         self.snapshot_at = self.applied;
         let machine = Arc::clone(&self.machine);
         let freezing = async move {
@@ -268,7 +290,7 @@ impl<E: Env, S: StateMachine> RaftStateMachine<TC<E::Rt>> for Applier<E, S> {
         let restoring = async move { restore(&machine, &snapshot).await.map(|()| snapshot) };
         let snapshot = self.env.run_on(Executor::Apply, Box::pin(restoring)).await?;
         keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
-        self.progress.snapshot_bytes.store(snapshot.header.data_len, Ordering::Release);
+        self.progress.set_snapshot_bytes(snapshot.header.data_len);
         self.progress.applied.store(count(meta.last_log_id), Ordering::Release);
         (self.applied, self.snapshot_at) = (meta.last_log_id, meta.last_log_id);
         self.members = meta.last_membership.clone();
@@ -303,6 +325,9 @@ impl<E: Env> Builder<E> {
     /// Writes a durable draft. Leaves no file behind if it fails.
     async fn write(&self, chunks: SnapshotChunks) -> io::Result<SnapshotFile<FileOf<E>>> {
         let (fs, number) = (self.env.fs(), snapshot_file::draft_number(&self.env));
+        // Without a reserve, the draft may fit all the same.
+        let expected = self.progress.next_snapshot_bytes();
+        drop(reserve::release_for_snapshot(fs, &self.config.folder, expected).await);
         let mut draft = Draft::create(fs, &self.config.folder, number, (&self.meta).into()).await?;
         let (path, max) = (draft.path.clone(), self.config.limits.snapshot_bytes_max);
         let writing = async move {
@@ -335,7 +360,7 @@ impl<E: Env> RaftSnapshotBuilder<TC<E::Rt>> for Builder<E> {
             // A failure from here on is fatal: it leaves unknown which snapshot is durable.
             Ok(snapshot) => {
                 keep_newer(&self.env, &self.config, &self.saved, &snapshot).await?;
-                self.progress.snapshot_bytes.store(snapshot.header.data_len, Ordering::Release);
+                self.progress.set_snapshot_bytes(snapshot.header.data_len);
                 self.meta.clone()
             }
             // An error would stop the member. openraft ignores a snapshot without entries instead,

@@ -25,6 +25,7 @@ use crate::membership::rejoin_guard::RejoinGuard;
 use crate::membership::removal::RemovalDetector;
 use crate::proposer::{self, Proposal, Proposals};
 use crate::reader::{self, Reads};
+use crate::space::SpaceMonitor;
 use crate::statistics::{Statistics, SyncObserver};
 use crate::status::{Leader, Status, StatusWatch, Watched, follow};
 use crate::storage::disk::Disk;
@@ -32,6 +33,7 @@ use crate::storage::halt::halt_reason;
 use crate::storage::isolated::IsolationRecorder;
 use crate::storage::log::{Contents, Log, LogConfig, Recovered};
 use crate::storage::offline::{epoch_of, sync_ancestors};
+use crate::storage::reserve;
 use crate::storage::snapshot_file::{self, SnapshotFile};
 use crate::storage::store::Store;
 use crate::transport::handshake::{Handshake, Lane};
@@ -175,9 +177,17 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         Ok(node)
     }
 
-    /// Starts the tasks that detect removal and isolation.
+    /// Starts the tasks that detect removal, isolation and a full disk.
     fn start_monitors(&self, env: E, inherited: Option<u64>, stopping: StopWatch<E>) {
-        let Inner { config, raft, guard, links, .. } = &*self.inner;
+        let Inner { config, raft, guard, links, store, progress, .. } = &*self.inner;
+        let space = SpaceMonitor {
+            env: env.clone(),
+            config: Arc::clone(config),
+            raft: raft.clone(),
+            store: store.clone(),
+            progress: Arc::clone(progress),
+        };
+        drop(Rt::<E>::spawn(space.run(stopping.clone())));
         let removal =
             RemovalDetector { raft: raft.clone(), guard: Arc::clone(guard), links: links.clone() };
         drop(Rt::<E>::spawn(removal.run(stopping.clone())));
@@ -459,6 +469,10 @@ async fn open_data_dir<E: Env>(
     let (log, Recovered { contents, created, cut }) = opened.map_err(|error| failed(&error))?;
     if let Some(cut) = cut {
         tracing::warn!("Raft log: {cut}");
+    }
+    // Before the state machine is restored, which may take disk space too.
+    if let Err(error) = reserve::refill(fs, dir, None).await {
+        tracing::debug!("could not reserve disk space: {error}");
     }
     let snapshot = SnapshotFile::open(fs, dir).await.map_err(|error| failed(&error))?;
     // Before it is restored, so that the state machine never decodes damaged bytes.

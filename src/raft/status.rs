@@ -273,7 +273,7 @@ impl<E: Env, S: StateMachine> Watched<E, S> {
         let is_due = threshold <= bytes.load(Ordering::Acquire);
         // openraft drops a trigger during a build.
         if is_due && !is_building.load(Ordering::Acquire) {
-            bytes.store(0, Ordering::Release);
+            self.progress.reset_bytes();
             is_requested.store(true, Ordering::Release);
             // Fails only if the node has stopped, which the next iteration detects.
             drop(self.raft.trigger().snapshot().await);
@@ -282,7 +282,8 @@ impl<E: Env, S: StateMachine> Watched<E, S> {
 
     /// Purges what a durable snapshot covers, except for the entries kept for lagging members.
     async fn purge_behind(&self, snapshot: u64) {
-        let count = self.progress.compaction(&self.config).keep_entries;
+        let is_short = self.progress.is_short_of_space.load(Ordering::Acquire);
+        let count = if is_short { 0 } else { self.progress.compaction(&self.config).keep_entries };
         let bytes = self.config.limits.snapshot_after_bytes;
         if let Some(upto) = self.store.purge_point(snapshot, count, bytes) {
             drop(self.raft.trigger().purge_log(upto).await);

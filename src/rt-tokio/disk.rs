@@ -227,6 +227,11 @@ impl File for DiskFile {
         blocking(move || file.metadata().map(|metadata| metadata.len())).await
     }
 
+    async fn allocate(&self, len: u64) -> io::Result<()> {
+        let (file, flags) = (self.0.clone(), rustix::fs::FallocateFlags::empty());
+        blocking(move || Ok(rustix::fs::fallocate(&*file, flags, 0, len)?)).await
+    }
+
     async fn set_len(&self, len: u64) -> io::Result<()> {
         let file = self.0.clone();
         blocking(move || file.set_len(len)).await

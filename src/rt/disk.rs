@@ -148,6 +148,10 @@ pub trait File: Send + Sync + 'static {
     fn write_at(&self, offset: u64, bytes: Vec<u8>) -> impl Future<Output = io::Result<()>> + Send;
     /// Length in bytes.
     fn len(&self) -> impl Future<Output = io::Result<u64>> + Send;
+    /// Extends the file to `len`, and takes the disk space for all of it.
+    fn allocate(&self, len: u64) -> impl Future<Output = io::Result<()>> + Send {
+        self.set_len(len)
+    }
     /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> impl Future<Output = io::Result<()>> + Send;
     /// Makes the content durable.

@@ -1,10 +1,13 @@
-//! Refuses requests that would exceed `MaxJobDataMB` or `MaxUserJobDataMB`.
+//! Refuses requests that would exceed `MaxJobDataMB` or `MaxUserJobDataMB`, or the room on the
+//! controllers' disks.
 //!
 //! Every controller holds all job data. The check precedes the proposal, so requests that
 //! are decided at the same time can exceed a limit by their own size.
 
 use flurm_model::{Cluster, Command, DataGrowth, Errno};
+use flurm_wire::Message;
 
+use crate::Action;
 use crate::job::cron;
 use crate::refused::Refused;
 use crate::request::Decision;
@@ -22,30 +25,50 @@ pub(crate) fn enforce(decision: Decision, cluster: &Cluster) -> Decision {
         Decision::ProposeMany(commands, _) => commands.as_slice(),
         Decision::Reply(_) | Decision::WillRun(_) | Decision::Elsewhere => return decision,
     };
-    let mut budget = Budget { cluster, earlier: 0 };
-    let refusal = commands.iter().find_map(|command| {
-        let refused = budget.charge(command).err()?;
-        Some(match **command {
-            Command::SetCrontab { .. } => cron::refused((0, 0), &refused),
-            _ => refused.message(),
-        })
-    });
-    refusal.map_or(decision, Decision::Reply)
+    Budget { cluster, disk_room: None, earlier: 0 }
+        .refusal(commands)
+        .map_or(decision, Decision::Reply)
+}
+
+/// Replaces a proposal with its refusal if the job data would exceed `room` bytes, or that of one user
+/// half as many.
+pub fn within_disk_room(action: Action, cluster: &Cluster, room: Option<u64>) -> Action {
+    let commands = match &action {
+        _ if room.is_none() || flurm_base::planted::is("ctld_ignores_disk_space") => return action,
+        Action::Propose(command, _) => std::slice::from_ref(command),
+        Action::ProposeMany(commands, _) => commands.as_slice(),
+        _ => return action,
+    };
+    Budget { cluster, disk_room: room, earlier: 0 }.refusal(commands).map_or(action, Action::Reply)
 }
 
 struct Budget<'a> {
     cluster: &'a Cluster,
+    /// Replaces the configured limits.
+    disk_room: Option<u64>,
     /// Bytes that the request's earlier commands add.
     earlier: u64,
 }
 
 impl Budget<'_> {
+    fn refusal(mut self, commands: &[Box<Command>]) -> Option<Message> {
+        commands.iter().find_map(|command| {
+            let refused = self.charge(command).err()?;
+            Some(match **command {
+                Command::SetCrontab { .. } => cron::refused((0, 0), &refused),
+                _ => refused.message(),
+            })
+        })
+    }
+
     /// Bytes in use and allowed: for the user, and for the cluster.
     fn usage(&self, uid: u32) -> [(u64, u64); 2] {
         let limits = self.cluster.settings().admission;
+        let user = self.disk_room.map(|room| room / 2).or(limits.user_job_data_bytes);
+        let all = self.disk_room.or(limits.job_data_bytes);
         [
-            (self.cluster.user_data_bytes(uid), limits.user_job_data_bytes.unwrap_or(USER_DEFAULT)),
-            (self.cluster.data_bytes(), limits.job_data_bytes.unwrap_or(CLUSTER_DEFAULT)),
+            (self.cluster.user_data_bytes(uid), user.unwrap_or(USER_DEFAULT)),
+            (self.cluster.data_bytes(), all.unwrap_or(CLUSTER_DEFAULT)),
         ]
     }
 
@@ -57,14 +80,20 @@ impl Budget<'_> {
             return Ok(());
         };
         let refuse = |errno: Errno, whose: &str, key: &str, (used, most): (u64, u64)| {
+            let (errno, limit) = match self.disk_room {
+                Some(_) => (
+                    flurm_wire::Errno::ESLURM_WRITING_TO_FILE.0,
+                    format!("the space for it on the controllers' disks ({} KB)", most / 1024),
+                ),
+                None => (errno.number(), format!("{key} ({})", most / MB)),
+            };
             let text = format!(
-                "job data of {whose} would exceed {key} ({}): {} KB are stored and the request \
+                "job data of {whose} would exceed {limit}: {} KB are stored and the request \
                  adds {} KB; a job's data is freed MinJobAge after its end",
-                most / MB,
                 used.div_ceil(1024),
                 bytes.saturating_add(self.earlier).div_ceil(1024),
             );
-            Err(Refused::because(errno.number(), text))
+            Err(Refused::because(errno, text))
         };
         let [user, all] = self.usage(uid);
         // The errors of Slurm's MaxSubmitJobs and MaxJobCount; sbatch retries only the second.
@@ -90,7 +119,6 @@ mod tests {
 
     use flurm_base::{JobId, RequestKey, Time};
     use flurm_model::{Actor, Batch, JobChanges, JobSpec, PriorityChange};
-    use flurm_wire::Message;
 
     use super::*;
     use crate::request::{Gather, ReplyKind};

@@ -6,6 +6,7 @@ pub(crate) mod admin;
 pub(crate) mod bulk;
 mod dashboard;
 pub(crate) mod digest;
+mod disk_room;
 pub(crate) mod error;
 pub(crate) mod events;
 pub(crate) mod fan_out;
@@ -164,6 +165,7 @@ pub async fn run_as<E: Env>(
     detach::<E>(leader::run(controller.clone()));
     detach::<E>(digest::run(controller.clone()));
     detach::<E>(quorum::monitor(controller.clone()));
+    detach::<E>(disk_room::monitor(controller.clone()));
     detach::<E>(sighup::run(controller.clone(), sighup));
     controller.executable().serving(Some(Arc::new(controller.clone())));
     let outcome = run_until(&controller, stop).await;

@@ -40,6 +40,8 @@ pub(crate) enum Question {
     Candidacy,
     /// For the leader: transfer leadership to this member. Not answered.
     HandOver(u64),
+    /// For how many bytes of job data does your disk have room?
+    Room,
 }
 
 /// The answer to the [`Question`] of the same name.
@@ -52,6 +54,7 @@ pub(crate) enum Answer {
     VersionMax(u8),
     Digest(Digest),
     Index(u64),
+    Room(u64),
 }
 
 /// Asks one controller, which may be this one. Returns `None` if it does not answer.
@@ -119,6 +122,7 @@ async fn answer<E: Env>(controller: &Controller<E>, question: &Question) -> Opti
         Question::Digest(index) => controller.local().digests.at(*index).map(Answer::Digest),
         Question::ReadIndex => controller.raft().read_barrier().await.ok().map(Answer::Index),
         Question::Candidacy => handover::candidacy(controller).await.map(Answer::Index),
+        Question::Room => super::disk_room::measure(controller).await.map(Answer::Room),
         // Only a peer asks this; see `serve`.
         Question::HandOver(_) => None,
     }

@@ -67,6 +67,7 @@ enum Request<E: Env> {
     Read(Range<u64>, u64, Promise<E, io::Result<Vec<StoredEntry>>>),
     /// Removes the segments that hold only entries up to this one, in turn with later requests.
     Purge(StoredLogId),
+    StartSegment,
     /// Removes all entries. The log continues after this one.
     Reset(StoredLogId, Done<E>),
     Close(Done<E>),
@@ -99,7 +100,7 @@ impl<E: Env> Disk<E> {
                     Request::Write(_, done) | Request::Reset(_, done) | Request::Close(done) => {
                         done.complete(&result);
                     }
-                    Request::Read(..) | Request::Purge(_) => {}
+                    Request::Read(..) | Request::Purge(_) | Request::StartSegment => {}
                 }
                 result
             }
@@ -132,6 +133,11 @@ impl<E: Env> Disk<E> {
     /// Starts to remove the entries up to `upto`. A failure makes the next write fail.
     pub(crate) async fn purge(&self, upto: StoredLogId) -> io::Result<()> {
         self.request(Request::Purge(upto)).await
+    }
+
+    /// See [`Log::start_segment`]. A failure makes the next write fail.
+    pub(crate) async fn start_segment(&self) -> io::Result<()> {
+        self.request(Request::StartSegment).await
     }
 
     /// Removes all entries, and continues after `upto`.
@@ -222,6 +228,9 @@ async fn run<E: Env>(owner: Owner<E>, mut log: Log<E::Fs>, mut receiver: Receive
                 drop(promise.send(log.read(owner.env.fs(), entries, bytes_max).await));
             }
             Request::Purge(upto) => purging = Some(upto),
+            Request::StartSegment => {
+                report("start a log file", &log.start_segment(owner.env.fs()).await)
+            }
             Request::Reset(upto, done) => {
                 let result = reset(&owner, &mut log, upto).await;
                 report("remove old log files", &result);

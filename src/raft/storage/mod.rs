@@ -11,6 +11,7 @@ pub(crate) mod log;
 pub(crate) mod memory_fs;
 pub mod observer;
 pub mod offline;
+pub(crate) mod reserve;
 pub(crate) mod segment;
 pub(crate) mod snapshot;
 pub(crate) mod snapshot_file;

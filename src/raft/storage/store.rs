@@ -90,6 +90,12 @@ impl<E: Env> Store<E> {
         self.disk.close().await;
     }
 
+    /// Lets the next snapshot free the space of all entries so far.
+    pub(crate) async fn start_segment(&self) {
+        // Fails only if the log is closed.
+        drop(self.disk.start_segment().await);
+    }
+
     /// See [`Cache::purge_point`].
     pub(crate) fn purge_point(&self, snapshot: u64, count: u64, bytes: u64) -> Option<u64> {
         self.memory.lock().log.purge_point(snapshot, count, bytes)

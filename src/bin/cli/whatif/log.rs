@@ -57,7 +57,8 @@ fn files(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, WhatifError> {
     for entry in std::fs::read_dir(dir)? {
         let entry = entry?;
         let metadata = entry.metadata()?;
-        if metadata.is_file() && metadata.len() <= FILE_BYTES_MAX {
+        let is_reserve = entry.file_name() == flurm_raft::RESERVE_FILE;
+        if metadata.is_file() && !is_reserve && metadata.len() <= FILE_BYTES_MAX {
             let bytes = std::fs::read(entry.path())?;
             files.insert(entry.file_name().to_string_lossy().into_owned(), bytes);
         }

@@ -55,7 +55,7 @@ type Receiver<E, T> = <<<E as Env>::Rt as AsyncRuntime>::Watch as Watch>::Receiv
 /// its select plugin.
 pub(crate) const SELECT_PLUGIN: u32 = flurm_base::slurm::SELECT_CONS_TRES;
 /// The name of the embedded store, and the prefix of all related files.
-const STORE_FILE: &str = "accounting.db";
+pub(super) const STORE_FILE: &str = "accounting.db";
 
 /// The progress of the tasks, for those who wait for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -31,6 +31,8 @@ pub(super) struct LeaderView {
     pub(super) now: Time,
     pub(super) estimates: Arc<StartEstimates>,
     pub(super) files: Arc<Files>,
+    /// The bytes of job data for which the disks have room.
+    pub(super) disk_room: Option<u64>,
 }
 
 impl LeaderView {
@@ -40,6 +42,7 @@ impl LeaderView {
             now: controller.env().clock().wall(),
             estimates: controller.estimates(),
             files: controller.setup().files(),
+            disk_room: *controller.local().disk_room.lock(),
         }
     }
 }
@@ -54,6 +57,7 @@ pub(crate) struct Inputs {
     /// The leader's start estimates.
     pub(crate) estimates: Arc<StartEstimates>,
     pub(crate) files: Arc<Files>,
+    disk_room: Option<u64>,
     key: Option<RequestKey>,
     user: Option<(String, Vec<u32>)>,
     peer: String,
@@ -66,7 +70,7 @@ impl Inputs {
         sender: &Forwarded,
         release: Release,
         Resolved { group_names, named_groups }: Resolved,
-        LeaderView { now, estimates, files }: LeaderView,
+        LeaderView { now, estimates, files, disk_room }: LeaderView,
     ) -> Self {
         Self {
             identity: sender.identity(),
@@ -74,6 +78,7 @@ impl Inputs {
             now,
             estimates,
             files,
+            disk_room,
             key: sender.key(),
             user: sender.user.clone(),
             peer: sender.peer.clone(),
@@ -112,7 +117,11 @@ impl Inputs {
         let report =
             flurm_ctld::slurmd::with_attempts(message, release.version(), cluster, now, timeout);
         let request = self.request(report.as_ref().unwrap_or(message));
-        flurm_ctld::with_pack_nodes(flurm_ctld::decide(&request, cluster, now), conf)
+        let action = flurm_ctld::decide(&request, cluster, now);
+        flurm_ctld::with_pack_nodes(
+            flurm_ctld::within_disk_room(action, cluster, self.disk_room),
+            conf,
+        )
     }
 }
 

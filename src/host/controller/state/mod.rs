@@ -121,6 +121,8 @@ pub(crate) struct Local {
     pub(crate) leader_requests: Drain,
     /// Held during a transfer of leadership.
     pub(crate) handover_lock: futures_util::lock::Mutex<()>,
+    /// The bytes of job data for which the disks have room, if that is known.
+    pub(crate) disk_room: Mutex<Option<u64>>,
     pub(crate) digests: Digests,
     pub(crate) panic_backoff: Backoff,
     pub(crate) state_copies: Copies,

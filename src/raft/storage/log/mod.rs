@@ -18,6 +18,7 @@ use flurm_rt::{File, Fs, OpenMode};
 use self::index::{Index, Place};
 use crate::codec;
 use crate::storage::error::FormatError;
+use crate::storage::reserve;
 use crate::storage::segment::{self, Header, Record, SECTOR};
 use crate::storage::stored::{StoredEntry, StoredLogId, StoredVote};
 use crate::storage::watermark::{Position, Watermark};
@@ -465,9 +466,9 @@ impl<F: Fs> Log<F> {
             self.roll(fs).await?;
         }
         let encoded: Vec<Vec<u8>> = records.iter().map(codec::encode).collect();
-        let (bytes, crc) =
-            segment::encode_group(self.salt, self.end.offset, self.end.chain, &encoded);
-        let Position { sequence, offset, .. } = self.end;
+        let (Position { sequence, offset, chain }, salt) = (self.end, self.salt);
+        let encode = || segment::encode_group(salt, offset, chain, &encoded);
+        let (bytes, crc) = encode();
         let place = Place { sequence, bytes: offset..offset + bytes.len() as u64 };
         if flurm_base::planted::is("raft_never_syncs") {
             self.file.write_at(offset, bytes).await?;
@@ -475,7 +476,9 @@ impl<F: Fs> Log<F> {
             self.file.write_at(offset, bytes).await?;
             drop(self.file.sync().await);
         } else {
-            self.file.write_and_sync(offset, bytes).await?;
+            let (size, file, mut first) = (bytes.len() as u64, &self.file, Some(bytes));
+            let write = || file.write_and_sync(offset, first.take().unwrap_or_else(|| encode().0));
+            reserve::retry(fs, (&self.config.folder, size), write).await?;
         }
         self.end = Position { sequence, offset: place.bytes.end, chain: crc };
         for record in records {
@@ -556,7 +559,7 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Starts a new segment, so that all before it can be removed. After a [`Record::Reset`].
+    /// Starts a new segment, so that all before it can be removed.
     pub(crate) async fn start_segment(&mut self, fs: &F) -> io::Result<()> {
         self.guard()?;
         self.failed = true;
@@ -614,8 +617,9 @@ async fn create_segment<F: Fs>(
     header: &Header,
 ) -> io::Result<(F::File, Position)> {
     let (bytes, chain) = segment::encode_header(header);
-    let file = fs.open(&dir.join(name(header.sequence)), OpenMode::CreateNew).await?;
-    file.write_at(0, bytes).await?;
+    let path = dir.join(name(header.sequence));
+    let file = reserve::retry(fs, (dir, 0), || fs.open(&path, OpenMode::CreateNew)).await?;
+    reserve::retry(fs, (dir, 0), || file.write_at(0, bytes.clone())).await?;
     file.sync().await?;
     fs.sync_dir(dir).await?;
     Ok((file, Position { sequence: header.sequence, offset: SECTOR as u64, chain }))

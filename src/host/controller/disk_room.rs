@@ -1,0 +1,71 @@
+//! How much job data the voters' disks have room for.
+
+use std::time::Duration;
+
+use flurm_rt::{AsyncRuntime, Env, Fs};
+
+use crate::controller::accounting::STORE_FILE;
+use crate::controller::state::Controller;
+use crate::controller::survey::{self, Answer, Question};
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Job data is in a snapshot, in the next one, and twice in a log that grows as large.
+const COPIES: u64 = 4;
+
+/// The bytes of job data that this controller can hold; `None` if its disk cannot be measured.
+pub(crate) async fn measure<E: Env>(controller: &Controller<E>) -> Option<u64> {
+    let (fs, dir) = (controller.env().fs(), controller.data_dir());
+    let log = flurm_raft::log_reserve(fs.capacity(dir).await.ok()?);
+    let (available, files) = (fs.available(dir).await.ok()?, fs.list(dir).await.ok()?);
+    let own: u64 =
+        files.iter().filter(|it| !it.name.starts_with(STORE_FILE)).map(|it| it.len).sum();
+    let stored = controller.locked().cluster().data_bytes();
+    let in_all = available.saturating_add(own).saturating_sub(2 * log) / COPIES;
+    // Space that the log has yet to give back is of no use to a new entry.
+    Some(in_all.min(stored + available.saturating_sub(log / 2) / 2))
+}
+
+/// The least of `rooms`. While a majority of `voters` remains, that of a disk on which refusing jobs
+/// would no longer help does not count.
+fn least(mut rooms: Vec<u64>, voters: usize, stored: u64) -> Option<u64> {
+    rooms.sort_unstable();
+    let spare = rooms.len().saturating_sub(voters / 2 + 1);
+    let hopeless = rooms.iter().take(spare).take_while(|room| **room <= stored / 2).count();
+    rooms.get(hopeless).copied()
+}
+
+/// Keeps the room up to date. A follower knows only its own, which applies at once if it is elected.
+pub(crate) async fn monitor<E: Env>(controller: Controller<E>) {
+    while controller.raft().status().stopped.is_none() {
+        let mut room = measure(&controller).await;
+        if room.is_none() && controller.env().fs().capacity(controller.data_dir()).await.is_err() {
+            return;
+        }
+        if controller.leading().is_some() {
+            let voters = controller.raft().status().voters;
+            let answers = survey::ask_within(&controller, &voters, &Question::Room, INTERVAL).await;
+            let rooms = answers.into_iter().filter_map(|answer| match answer {
+                Some(Answer::Room(bytes)) => Some(bytes),
+                _ => None,
+            });
+            let stored = controller.locked().cluster().data_bytes();
+            room = least(rooms.collect(), voters.len(), stored);
+        }
+        *controller.local().disk_room.lock() = room;
+        E::Rt::sleep(INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::least;
+
+    #[test]
+    fn the_smallest_disk_decides_unless_a_majority_can_do_without_a_full_one() {
+        assert_eq!(least(vec![900, 100, 500], 3, 90), Some(100));
+        assert_eq!(least(vec![900, 0, 500], 3, 0), Some(500));
+        assert_eq!(least(vec![900, 0, 10], 3, 90), Some(10));
+        assert_eq!(least(vec![900, 0], 3, 90), Some(0));
+        assert_eq!(least(Vec::new(), 1, 0), None);
+    }
+}

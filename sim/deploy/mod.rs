@@ -49,6 +49,12 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     if let Some(version) = scenario.workload.iter().find_map(|one| one.workload().first_version()) {
         cluster.install(&cluster.machines(), version);
     }
+    if let Some(bytes) = scenario.workload.iter().find_map(|one| one.workload().disk_bytes()) {
+        world::with(|w| w.history.evidence.has_finite_disks = true);
+        for machine in cluster.controllers.iter().chain(&cluster.nodes) {
+            world::with(|w| w.machine_mut(*machine).disk.capacity = bytes);
+        }
+    }
     match scenario.cluster.system {
         System::Log => start_log(scenario, cluster),
         System::Flurm => flurm::start(scenario, cluster, &mut rng.child("flurm.conf")),

@@ -7,6 +7,7 @@ mod audit;
 mod broadcast_files;
 mod change_controllers;
 mod federation;
+mod fill_disks;
 mod flood_requests;
 mod follow_events;
 mod hang_up;
@@ -118,6 +119,10 @@ pub trait Workload: Debug + Send + Sync {
         None
     }
 
+    /// The capacity of the disks of controllers and nodes, if it needs a finite one.
+    fn disk_bytes(&self) -> Option<u64> {
+        None
+    }
     /// Returns the main task of one client.
     fn start(&self, ctx: ClientContext) -> TaskFuture;
 
@@ -196,11 +201,13 @@ kinds! {
     "submit_expedited" => policy::SubmitExpedited,
     "submit_stream" => policy::SubmitStream,
     "submit_leased" => policy::SubmitLeased,
+    "submit_costly" => policy::SubmitCostly,
     "compete_for_shares" => policy::CompeteForShares,
     "use_reservations" => use_reservations::UseReservations,
     "use_magnetic" => use_magnetic::UseMagnetic,
     "provoke_panics" => provoke_panics::ProvokePanics,
     "flood_requests" => flood_requests::FloodRequests,
+    "fill_disks" => fill_disks::FillDisks,
     "hang_up" => hang_up::HangUp,
     "read_queue" => read_queue::ReadQueue,
     "read_nodes" => read_nodes::ReadNodes,
@@ -273,7 +280,7 @@ impl<'de> Deserialize<'de> for WorkloadSpec {
 }
 
 /// Records an effect in the history and the trace.
-fn record(lane: &str, effect: Effect) {
+pub(crate) fn record(lane: &str, effect: Effect) {
     world::with(|w| {
         let text = match &effect {
             Effect::Listed { jobs, .. } => format!("client sees {} jobs", jobs.len()),

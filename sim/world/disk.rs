@@ -230,7 +230,7 @@ impl Disk {
     fn resize(&mut self, inode: Inode, len: usize) -> io::Result<()> {
         let old = self.content(inode)?.cache.len();
         let grown = (len as u64).saturating_sub(old as u64);
-        if self.used.saturating_add(grown) > self.capacity {
+        if grown > self.available() {
             return Err(no_space());
         }
         self.used = (self.used + grown).saturating_sub((old as u64).saturating_sub(len as u64));
@@ -298,7 +298,9 @@ impl Disk {
         let inode = *self.folder(from)?.cache.get(from_name).ok_or_else(|| missing(source))?;
         self.folder(to)?;
         self.folder(from)?.cache.remove(from_name);
-        self.folder(to)?.cache.insert(to_name.to_owned(), inode);
+        if self.folder(to)?.cache.insert(to_name.to_owned(), inode).is_some() {
+            self.recount();
+        }
         Ok(())
     }
 
@@ -321,7 +323,27 @@ impl Disk {
         let inode = *self.folder(parent)?.cache.get(name).ok_or_else(|| missing(path))?;
         self.folder(inode)?;
         self.folder(parent)?.cache.remove(name);
+        self.recount();
         Ok(())
+    }
+
+    /// The free bytes.
+    pub(crate) fn available(&self) -> u64 {
+        self.capacity.saturating_sub(self.used)
+    }
+
+    /// Frees the space of files without a name, if the capacity is finite.
+    fn recount(&mut self) {
+        if self.capacity < u64::MAX {
+            self.used = self.bytes_below(self.root);
+        }
+    }
+
+    fn bytes_below(&self, inode: Inode) -> u64 {
+        match &self.items[&inode].body {
+            Body::File(content) => content.cache.len() as u64,
+            Body::Directory(dir) => dir.cache.values().map(|it| self.bytes_below(*it)).sum(),
+        }
     }
 
     /// Creates a directory and its parents.

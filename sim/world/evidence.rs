@@ -61,6 +61,8 @@ pub(crate) struct Evidence {
     /// Upper bound of one message, one sync and one scheduling pass together, without faults.
     pub(crate) step_max: Nanos,
     pub(crate) clocks_drift: bool,
+    /// Whether job data can lack disk space.
+    pub(crate) has_finite_disks: bool,
     pub(crate) fences_by_power_down: bool,
     /// When a workload first edited slurm.conf or injected a panic.
     pub(crate) altered_at: Option<Nanos>,

@@ -46,6 +46,14 @@ fn temporary_path(path: &Path) -> io::Result<PathBuf> {
 }
 
 impl SimFs {
+    /// A disk of unlimited capacity cannot be measured.
+    fn measure(&self, read: impl FnOnce(&Disk) -> u64) -> io::Result<u64> {
+        let bytes = super::with(|w| {
+            Some(&w.machine(self.0.machine).disk).filter(|it| it.capacity < u64::MAX).map(read)
+        });
+        bytes.ok_or_else(|| io::ErrorKind::Unsupported.into())
+    }
+
     async fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<SimFile> {
         let file = self.open(path, OpenMode::Create).await?;
         file.set_len(0).await?;
@@ -152,6 +160,14 @@ impl Fs for SimFs {
         }
         self.open(path, OpenMode::Read).await?;
         Ok(Access { uid: 0, unix_mode: 0o600 })
+    }
+
+    async fn capacity(&self, _path: &Path) -> io::Result<u64> {
+        self.measure(|disk| disk.capacity)
+    }
+
+    async fn available(&self, _path: &Path) -> io::Result<u64> {
+        self.measure(Disk::available)
     }
 
     async fn set_mode(&self, _path: &Path, _unix_mode: u32) -> io::Result<()> {

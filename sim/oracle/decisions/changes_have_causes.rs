@@ -192,6 +192,7 @@ fn is_wrongly_refused(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
             && is_plain
             && (exchange.uid == desc.user_id || exchange.uid == 0)
             && ![Errno::ESLURM_ACCOUNTING_POLICY, Errno::ESLURM_INVALID_ACCOUNT].contains(&error)
+            && !(error == Errno::ESLURM_WRITING_TO_FILE && model.evidence.has_finite_disks)
             && request.licenses.iter().all(has_licenses)
             && request.partitions.iter().all(can_run),
     )

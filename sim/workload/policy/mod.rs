@@ -10,6 +10,7 @@ mod job_options;
 pub(super) mod limit;
 mod shrink_job;
 mod submit_across_switches;
+mod submit_costly;
 mod submit_expedited;
 mod submit_leased;
 mod submit_limited;
@@ -30,6 +31,7 @@ pub(super) use compete_for_shares::CompeteForShares;
 pub(crate) use shrink_job::RAW_USAGE;
 pub(super) use shrink_job::ShrinkJob;
 pub(super) use submit_across_switches::SubmitAcrossSwitches;
+pub(super) use submit_costly::SubmitCostly;
 pub(super) use submit_expedited::SubmitExpedited;
 pub(crate) use submit_leased::LEASED;
 pub(super) use submit_leased::SubmitLeased;
@@ -58,7 +60,7 @@ fn set_owner(desc: &mut JobDesc, uid: u32) {
 
 impl ClientContext {
     /// Returns the request for a job that succeeds after `run`.
-    fn plain_job(&mut self, key: String, cpus: u32, run: SpanRange) -> JobRequest {
+    pub(super) fn plain_job(&mut self, key: String, cpus: u32, run: SpanRange) -> JobRequest {
         let run = run.draw(&mut self.rng);
         let plan = Plan { run, cpus, key: Some(key.clone()), ..Plan::default() };
         JobRequest { key, plan, ..JobRequest::default() }

@@ -67,6 +67,7 @@ fi
 /usr/sbin/flurm*
 /usr/libexec/flurm
 /usr/lib/systemd/system/flurm*.service
+/usr/share/flurm
 /usr/share/bash-completion/completions/flurm*
 /usr/share/fish/vendor_completions.d/flurm*.fish
 /usr/share/zsh/site-functions/_flurm*

@@ -1,10 +1,12 @@
 //! The custom resources. Their doc comments are the descriptions of `kubectl explain`.
 
+mod capabilities;
 mod cluster;
 mod condition;
 mod node_set;
 mod pod;
 
+pub(crate) use capabilities::FullNodeSet;
 pub use cluster::{
     Accounting, AntiAffinity, Backup, Controllers, FlurmCluster, FlurmClusterSpec,
     FlurmClusterStatus, Login, Postgres, SecretKey, Storage,
@@ -16,9 +18,13 @@ pub use pod::{PodOptions, PullPolicy, Resources, Volume};
 
 /// The definitions that the Helm chart installs, as a YAML stream of JSON documents.
 pub fn definitions() -> String {
-    [FlurmCluster::crd(), NodeSet::crd()]
-        .map(|it| format!("---\n{:#}\n", serde_json::json!(it)))
-        .concat()
+    let mut node_set = NodeSet::crd();
+    let mut schema = FullNodeSet::crd().spec.versions.remove(0).schema;
+    if let Some(root) = schema.as_mut().and_then(|it| it.open_api_v3_schema.as_mut()) {
+        root.title = Some(node_set.spec.names.kind.clone());
+    }
+    node_set.spec.versions[0].schema = schema;
+    [FlurmCluster::crd(), node_set].map(|it| format!("---\n{:#}\n", serde_json::json!(it))).concat()
 }
 
 const fn one() -> u32 {

@@ -17,9 +17,9 @@ use serde_json::json;
 
 use super::report::{self, Outcome};
 use super::{Context, Error, ignore_missing, key, requeue};
-use crate::api::{FlurmCluster, NodeSet, NodeSetStatus, VALID};
+use crate::api::{FlurmCluster, FullNodeSet, NodeSet, NodeSetStatus, VALID};
 use crate::flurm::Flurm;
-use crate::names::{self, REASON_PREFIX};
+use crate::names::{self, Names, REASON_PREFIX};
 use crate::plan::Progress;
 use crate::plan::node_set::{self as plan, Action, Cause, Goal, Nodes, Phase};
 use crate::render::worker::Workers;
@@ -37,7 +37,7 @@ struct Link {
 /// One reconciliation.
 struct Pass<'a> {
     context: &'a Context,
-    set: &'a NodeSet,
+    set: &'a FullNodeSet,
     pods: BTreeMap<u32, Pod>,
     link: Option<Link>,
 }
@@ -47,7 +47,7 @@ pub(super) async fn reconcile(
     context: Arc<Context>,
 ) -> Result<Requeue, Error> {
     let name = cached.name_any();
-    let Some(set) = context.api::<NodeSet>().get_opt(&name).await? else {
+    let Some(set) = context.api::<FullNodeSet>().get_opt(&name).await? else {
         return Ok(Requeue::await_change());
     };
     let is_deleted = set.metadata.deletion_timestamp.is_some();
@@ -55,7 +55,7 @@ pub(super) async fn reconcile(
         set_finalizer(&context, &set, names::DRAIN, true).await?;
     }
     let before = set.status.clone().unwrap_or_default();
-    let cluster = context.api::<FlurmCluster>().get_opt(&set.spec.cluster).await?;
+    let cluster = context.api::<FlurmCluster>().get_opt(&set.spec.base.cluster).await?;
     let link = connect(&context, &set, cluster.as_ref()).await?;
     let mut pass = Pass { context: &context, set: &set, pods: BTreeMap::new(), link };
     let valid = pass.validate(&before).await?;
@@ -65,9 +65,10 @@ pub(super) async fn reconcile(
     let goal = match (is_deleted, &valid) {
         (true, _) => Goal::Delete,
         (false, Err(_)) => Goal::Freeze,
-        (false, Ok(())) => {
-            Goal::Run { replicas: set.spec.replicas, max_unavailable: set.spec.max_unavailable }
-        }
+        (false, Ok(())) => Goal::Run {
+            replicas: set.spec.base.replicas,
+            max_unavailable: set.spec.base.max_unavailable,
+        },
     };
     let plan = plan::plan(goal, &pods, &nodes);
     if plan.is_gone {
@@ -87,7 +88,7 @@ pub(super) async fn reconcile(
         updated_replicas: count(|pod| pod.is_current),
         selector: format!("{}={name}", names::NODE_SET),
     };
-    let (ready, wanted) = (status.ready_replicas, set.spec.replicas);
+    let (ready, wanted) = (status.ready_replicas, set.spec.base.replicas);
     let reason = if ready >= wanted { "WorkersReady" } else { "WorkersMissing" };
     let ready = (ready >= wanted, reason, format!("{ready} of {wanted} workers are ready"));
     let progress = failure.as_ref().map(report::failed).or_else(|| plan.progress(&name)).or(outage);
@@ -100,7 +101,7 @@ pub(super) async fn reconcile(
 /// Uses the cluster's status and immutable fields only, so an invalid spec there has no effect here.
 async fn connect(
     context: &Context,
-    set: &NodeSet,
+    set: &FullNodeSet,
     cluster: Option<&FlurmCluster>,
 ) -> Result<Option<Link>, Error> {
     let Some((cluster, status)) = cluster.and_then(|it| Some((it, it.status.as_ref()?))) else {
@@ -110,18 +111,17 @@ async fn connect(
     let Some((key, image)) = secret.as_ref().and_then(key::bytes).zip(status.image.as_ref()) else {
         return Ok(None);
     };
-    let names = context.names(&set.spec.cluster);
-    let (name, uid) = (set.name_any(), set.uid().unwrap_or_default());
+    let names = context.names(&set.spec.base.cluster);
     Ok(Some(Link {
         flurm: Flurm::connect(&context.settings.flurm, &names, status.members.max(1), key)?,
-        workers: Workers::new(
-            &names,
-            (&name, &uid),
-            &set.spec,
-            image,
-            &key::name(context, cluster),
-        ),
+        workers: workers(&names, set, image, &key::name(context, cluster)),
     }))
+}
+
+fn workers(names: &Names, set: &FullNodeSet, image: &str, key_secret: &str) -> Workers {
+    let (name, uid) = (set.name_any(), set.uid().unwrap_or_default());
+    Workers::new(names, (&name, &uid), &set.spec.base, image, key_secret)
+        .with_capabilities(&set.spec.capabilities)
 }
 
 /// Adds or removes a finalizer. It fails if the object has changed since it was read.
@@ -144,16 +144,15 @@ impl Pass<'_> {
     async fn validate(&self, status: &NodeSetStatus) -> Result<Result<(), Invalid>, Error> {
         let Self { context, set, link, .. } = self;
         let name = set.name_any();
-        if let Err(invalid) = validate::node_set(&name, &set.spec) {
+        if let Err(invalid) = validate::node_set(&name, &set.spec.base) {
             return Ok(Err(invalid));
         }
         if status.conditions.holds(VALID, set.metadata.generation.unwrap_or(0)) {
             return Ok(Ok(()));
         }
         // The cluster need not exist yet; its image and key do not affect the result.
-        let names = context.names(&set.spec.cluster);
-        let uid = set.uid().unwrap_or_default();
-        let stand_in = || Workers::new(&names, (&name, &uid), &set.spec, "flurm", "key");
+        let names = context.names(&set.spec.base.cluster);
+        let stand_in = || workers(&names, set, "flurm", "key");
         let workers = link.as_ref().map_or_else(stand_in, |link| link.workers.clone());
         let pod = serde_json::from_value(workers.pod(&format!("{name}-dry-run")));
         let pod: Pod = match pod {
@@ -190,7 +189,7 @@ impl Pass<'_> {
 
     /// Lists the nodes, or says why that is impossible.
     async fn observe_nodes(&self, has_cluster: bool) -> (Nodes, Option<Progress>) {
-        let cluster = &self.set.spec.cluster;
+        let cluster = &self.set.spec.base.cluster;
         let (nodes, message) = match &self.link {
             None if has_cluster => (Nodes::Unknown, format!("FlurmCluster {cluster} is not ready")),
             None => (Nodes::NoCluster, format!("FlurmCluster {cluster} does not exist")),

@@ -78,6 +78,17 @@ impl Workers {
         Self { template, owner: owner("NodeSet", name, uid), digest }
     }
 
+    /// Adds Linux capabilities to the runtime's. An empty list keeps the digest.
+    #[must_use]
+    pub fn with_capabilities(mut self, capabilities: &[String]) -> Self {
+        if !capabilities.is_empty() {
+            let context = &mut self.template["spec"]["containers"][0]["securityContext"];
+            context["capabilities"] = json!({ "add": capabilities });
+            self.digest = digest(self.template.to_string());
+        }
+        self
+    }
+
     /// The pod of the node `name`.
     pub fn pod(&self, name: &str) -> Value {
         let mut pod = self.template.clone();
@@ -97,18 +108,34 @@ impl Workers {
 mod tests {
     use super::*;
 
-    fn rendered(pod: Value) -> Value {
+    fn workers(pod: Value) -> Workers {
         let spec = json!({ "cluster": "c", "replicas": 1, "cpus": 1, "memoryMiB": 1, "pod": pod });
         let spec = serde_json::from_value(spec).unwrap();
         let names =
             Names { cluster: "c".into(), namespace: "ns".into(), domain: "cluster.local".into() };
-        Workers::new(&names, ("w", "uid"), &spec, "image", "key").pod("w-0")
+        Workers::new(&names, ("w", "uid"), &spec, "image", "key")
+    }
+
+    fn rendered(pod: Value) -> Value {
+        workers(pod).pod("w-0")
+    }
+
+    #[test]
+    fn capabilities_are_granted_in_a_rollout_without_privilege() {
+        let plain = workers(json!({}));
+        assert_eq!(plain.clone().with_capabilities(&[]).pod("w-0"), plain.pod("w-0"));
+        let granted = plain.clone().with_capabilities(&["IPC_LOCK".into()]);
+        assert_ne!(granted.digest, plain.digest);
+        let context = &granted.pod("w-0")["spec"]["containers"][0]["securityContext"];
+        assert_eq!(*context, json!({ "capabilities": { "add": ["IPC_LOCK"] } }));
     }
 
     #[test]
     fn gpus_of_a_device_plugin_are_registered() {
         let pod = rendered(json!({ "resources": { "limits": { "nvidia.com/gpu": 8 } } }));
         assert!(pod["spec"]["containers"][0].to_string().contains("Feature=w Gres=gpu:8"));
+        // A variable of the pod would override the device plugin's.
+        assert!(!pod.to_string().contains("NVIDIA_VISIBLE_DEVICES"));
         assert!(!rendered(json!({})).to_string().contains("Gres="));
     }
 

@@ -280,7 +280,7 @@ impl<'de> Deserialize<'de> for WorkloadSpec {
 }
 
 /// Records an effect in the history and the trace.
-pub(crate) fn record(lane: &str, effect: Effect) {
+fn record(lane: &str, effect: Effect) {
     world::with(|w| {
         let text = match &effect {
             Effect::Listed { jobs, .. } => format!("client sees {} jobs", jobs.len()),

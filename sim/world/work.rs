@@ -37,7 +37,7 @@ pub(crate) async fn beside<T>(work: impl FnOnce() -> T) -> T {
     let value = flurm_base::work::counted() - before;
     if value > OPERATIONS_FREE {
         let observed = Effect::Observed { who: String::new(), what: OPERATIONS.into(), value };
-        crate::workload::record("world", observed);
+        with(|w| w.history.push(w.now, observed));
         wait(value * OPERATION_TIME).await;
     }
     result

@@ -6,12 +6,11 @@ use super::leased_jobs;
 use crate::oracle::Oracle;
 use crate::world::act::{Act, DaemonFault, Damage, Planned, Sickness};
 use crate::world::history::History;
-use crate::world::trouble::Trouble;
 use crate::world::{MachineId, Nanos, SECOND};
 
 /// A job with leases is restarted only if a node lost power or a process, or if nodes were stalled or
 /// cut off from each other for three quarters of a lease. No fault of the controllers counts. A cut
-/// between them and nodes, a full disk, or an outage of munged or of a name service counts only as for
+/// between them and nodes, a failing disk, or an outage of munged or of a name service counts only as for
 /// any job, under `SlurmdTimeout`. Source: docs/guide/training-jobs.md.
 pub(in crate::oracle) struct ConnectedJobsKeepRunning;
 
@@ -39,8 +38,18 @@ fn harm(history: &History, act: &Act) -> Harm {
         Act::Daemon(DaemonFault::FreezeLeader(_) | DaemonFault::FreezeSteps(_)) => Harm::None,
         Act::IsolateLeader
         | Act::Service { .. }
-        | Act::Sick(Sickness::Munged(..) | Sickness::Lookups(..)) => Harm::Unmanaged,
-        Act::Trouble(_, trouble) if spares_running_jobs(trouble) => Harm::Unmanaged,
+        | Act::Reset(_)
+        | Act::Deaden(_)
+        | Act::Sick(
+            Sickness::Munged(..)
+            | Sickness::Lookups(..)
+            | Sickness::StaleFiles(_)
+            | Sickness::EditedFiles,
+        ) => Harm::Unmanaged,
+        Act::Wipe(machine) | Act::KillProcess { machine, .. } if !is_node(machine) => Harm::None,
+        // The simulated `RunDir` hangs with the disk.
+        Act::Trouble(machine, trouble) if trouble.writes_hang && is_node(machine) => Harm::Stalled,
+        Act::Trouble(..) => Harm::Unmanaged,
         Act::Links(cut) => match (has_node(&cut.sources), has_node(&cut.targets)) {
             (true, true) => Harm::Stalled,
             (false, false) => Harm::None,
@@ -57,12 +66,6 @@ fn harm(history: &History, act: &Act) -> Harm {
         },
         _ => Harm::Destroyed,
     }
-}
-
-fn spares_running_jobs(trouble: &Trouble) -> bool {
-    let Trouble { full, names_fail, names_slower, users_fail, users_slower, .. } = *trouble;
-    let rest = Trouble::default();
-    *trouble == Trouble { full, names_fail, names_slower, users_fail, users_slower, ..rest }
 }
 
 /// Whether faults explain the end at `end` of an attempt that started at `start`.

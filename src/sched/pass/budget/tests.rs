@@ -1,3 +1,5 @@
+//! Tests of the work limit, on clusters of many nodes.
+
 use std::sync::Arc;
 
 use flurm_base::{JobId, Rng, work};

@@ -106,24 +106,34 @@ impl<E: Env> Store<E> {
         self.memory.lock().log.evict(applied);
     }
 
-    /// Reads a prefix of the unpurged entries in `range`, in about [`MESSAGE_BYTES`].
+    /// Reads a prefix of the unpurged entries in `range`, in about [`MESSAGE_BYTES`]. It is empty
+    /// only if the log holds none of them.
     async fn read(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
-        let wanted = {
-            let log = &self.memory.lock().log;
-            let evicted = log.evicted();
-            let wanted = range.start.max(evicted.start)..range.end.min(evicted.end);
-            if wanted.is_empty() {
-                return Ok(log.get(range, MESSAGE_BYTES.get()));
+        // Each further round follows a purge or truncation that removed a part of `range`.
+        loop {
+            let wanted = {
+                let log = &self.memory.lock().log;
+                let evicted = log.evicted();
+                let wanted = range.start.max(evicted.start)..range.end.min(evicted.end);
+                if wanted.is_empty() {
+                    return Ok(log.get(range, MESSAGE_BYTES.get()));
+                }
+                wanted
+            };
+            if let Some(entries) = self.read_evicted(wanted).await? {
+                return Ok(entries);
             }
-            wanted
-        };
+        }
+    }
+
+    /// Reads a prefix of `wanted` from the disk; `None` if a part of it was removed meanwhile.
+    async fn read_evicted(&self, wanted: Range<u64>) -> io::Result<Option<Vec<Entry>>> {
         let stored = self.disk.read(wanted.clone(), MESSAGE_BYTES.get()).await?;
         let entries: Result<Vec<Entry>, _> = stored.into_iter().map(Entry::try_from).collect();
         let entries = entries.map_err(io::Error::other)?;
         let log = &self.memory.lock().log;
-        // Purged or truncated during the read.
         if log.evicted().start > wanted.start || log.evicted().end < wanted.end {
-            return Ok(Vec::new());
+            return Ok(None);
         }
         let is_expected =
             |(entry, index): (&Entry, u64)| entry.log_id.index == index && log.holds(entry.log_id);
@@ -131,7 +141,7 @@ impl<E: Env> Store<E> {
             let text = format!("the log files do not hold entry {} as written", wanted.start);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
-        Ok(entries)
+        Ok(Some(entries))
     }
 
     /// Appends entries to the in-memory log.
@@ -168,6 +178,8 @@ impl<E: Env> RaftLogReader<TC<E::Rt>> for Store<E> {
         Ok(entries)
     }
 
+    /// openraft asks only for entries that it keeps in the log until the read ends. Should none be
+    /// left, it survives an empty result, whereas an error would stop the member.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start..end).await
     }

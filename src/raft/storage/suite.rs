@@ -10,15 +10,20 @@ use flurm_rt::{Env, Fs};
 use flurm_rt_tokio::{Tokio, TokioRuntime};
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::StorageError;
-use openraft::storage::{EntryResponder, IOFlushed, LogState, RaftLogStorage, RaftStateMachine};
+use openraft::storage::{
+    EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftLogStorageExt,
+    RaftStateMachine,
+};
 use openraft::testing::log::{StoreBuilder, Suite};
 
 use super::disk::Disk;
 use super::log::{Log, LogConfig};
 use super::snapshot_file::{Draft, draft_number};
 use super::store::Store;
+use super::stored::StoredLogId;
 use crate::applier::{Applier, Builder, OpenraftSnapshot, SnapshotData};
-use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TC, Vote};
+use crate::codec::Blob;
+use crate::types::{Command, Entry, LogId, Payload, SnapshotMeta, StoredMembership, TC, Vote};
 use crate::{Config, StateMachine};
 
 type Types = TC<TokioRuntime>;
@@ -138,5 +143,31 @@ impl StoreBuilder<Types, Padded<Store<Tokio>>, Padded<Applier<Tokio, Stateless>>
 async fn the_store_passes_the_suite_of_openraft() {
     let dir = std::env::temp_dir().join(format!("flurm-raft-suite-{}", std::process::id()));
     Suite::test_all(Config::new("suite", 0, Vec::new(), dir.clone())).await.unwrap();
+    Tokio::default().fs().remove_tree(&dir).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_read_from_disk_returns_what_a_concurrent_purge_or_truncation_leaves() {
+    let dir = std::env::temp_dir().join(format!("flurm-raft-race-{}", std::process::id()));
+    let config = Config::new("race", 0, Vec::new(), dir.clone());
+    let id = |index| LogId::from(StoredLogId { term: 1, index });
+    for (is_purge, first) in [(true, 2), (false, 0)] {
+        let ((), Padded(mut store, _), _) = config.build().await.unwrap();
+        // The last entry exceeds the cache, so all are evicted.
+        let payload = Payload::Normal(Command(Blob(vec![0; 5 << 20].into())));
+        let entries = padded(None, vec![Entry { log_id: id(4), payload }]);
+        store.blocking_append(entries).await.unwrap();
+        store.evict(4);
+        let mut reader = store.clone();
+        let mut read = std::pin::pin!(reader.limited_get_log_entries(0, 4));
+        assert!(futures_util::FutureExt::now_or_never(&mut read).is_none());
+        match is_purge {
+            true => store.purge(id(1)).await.unwrap(),
+            false => store.truncate_after(Some(id(1))).await.unwrap(),
+        }
+        let ids: Vec<_> = read.await.unwrap().iter().map(|entry| entry.log_id).collect();
+        assert_eq!(ids, [id(first), id(first + 1)]);
+        store.close().await;
+    }
     Tokio::default().fs().remove_tree(&dir).await.unwrap();
 }

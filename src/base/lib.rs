@@ -8,6 +8,7 @@ pub mod calendar;
 pub mod codec;
 mod compat;
 pub mod count;
+pub mod database_tls;
 mod digest;
 pub mod file_pattern;
 pub mod hex;

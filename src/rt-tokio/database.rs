@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+use flurm_base::database_tls::DatabaseTls;
 use flurm_base::sync::Mutex;
 use flurm_rt::{Database, Location, Snapshot, Stored, Work};
 use flurm_sql::{Engine, Reader, Server, Source, Writer};
@@ -49,14 +50,14 @@ struct Lease {
     _permit: OwnedSemaphorePermit,
 }
 
-fn source(location: Location, schema: &'static Schema) -> Arc<Source> {
+fn source(location: Location, tls: DatabaseTls, schema: &'static Schema) -> Arc<Source> {
     let engine = match location {
         Location::Sqlite(path) => Engine::Sqlite(path),
         Location::Postgres { host, port, user, password, name } => {
             Engine::Postgresql(Server { hosts: host, port, user, password, name })
         }
     };
-    Arc::new(Source::new(engine, schema))
+    Arc::new(Source::new(engine, schema).with_tls(tls))
 }
 
 /// Runs `work` on a snapshot of a database that a daemon may be using, and changes nothing. It
@@ -66,16 +67,27 @@ pub fn read_database(
     schema: &'static Schema,
     work: impl FnOnce(&mut dyn Tx) -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let mut reader = Reader::new(source(location, schema));
+    read_database_with(location, DatabaseTls::DEFAULT, schema, work)
+}
+
+/// Like [`read_database`], with TLS settings for PostgreSQL.
+pub fn read_database_with(
+    location: Location,
+    tls: DatabaseTls,
+    schema: &'static Schema,
+    work: impl FnOnce(&mut dyn Tx) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let mut reader = Reader::new(source(location, tls, schema));
     reader.begin()?;
     reader.read(work)
 }
 
 pub(crate) async fn open(
     location: Location,
+    tls: DatabaseTls,
     schema: &'static Schema,
 ) -> Result<Arc<dyn Database>, StoreError> {
-    let source = source(location, schema);
+    let source = source(location, tls, schema);
     let (writes, mut queue) = tokio::sync::mpsc::channel::<(Work, Reply)>(WRITES_MAX);
     let (opened, result) = oneshot::channel();
     let is_closed = Arc::<AtomicBool>::default();

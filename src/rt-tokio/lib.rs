@@ -43,7 +43,7 @@ pub use child::oom::{set_node_daemon_oom_score, set_step_daemon_oom_score};
 pub use clock::SystemClock;
 pub use container::{Containment, SystemContainer};
 pub use daemon::{Readiness, become_user, detach, silence};
-pub use database::read_database;
+pub use database::{read_database, read_database_with};
 pub use disk::{Disk, DiskFile};
 pub use fd_passing::{HANDED, keep_handed};
 pub use fork_server::{CHANNEL as NURSERY, serve_as_nursery};
@@ -63,6 +63,7 @@ pub use wait::SystemChild;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 
+use flurm_base::database_tls::DatabaseTls;
 use flurm_rt::{Database, Env, Executor, Location, Stored};
 use flurm_store::Schema;
 
@@ -196,6 +197,15 @@ impl Env for Tokio {
         location: &Location,
         schema: &'static Schema,
     ) -> Stored<'_, Arc<dyn Database>> {
-        Box::pin(database::open(location.clone(), schema))
+        self.open_database_with(location, &DatabaseTls::DEFAULT, schema)
+    }
+
+    fn open_database_with(
+        &self,
+        location: &Location,
+        tls: &DatabaseTls,
+        schema: &'static Schema,
+    ) -> Stored<'_, Arc<dyn Database>> {
+        Box::pin(database::open(location.clone(), tls.clone(), schema))
     }
 }

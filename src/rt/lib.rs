@@ -39,6 +39,7 @@ pub use process::{
 use std::pin::Pin;
 use std::sync::Arc;
 
+use flurm_base::database_tls::DatabaseTls;
 use flurm_base::{Span, Time};
 use flurm_store::{Schema, StoreError};
 
@@ -95,6 +96,19 @@ pub trait Env: Clone + Send + Sync + 'static {
         _schema: &'static Schema,
     ) -> Stored<'_, Arc<dyn Database>> {
         Box::pin(async { Err(StoreError::Unavailable("this runtime has no databases".into())) })
+    }
+    /// Like [`Env::open_database`], with TLS settings for PostgreSQL. By default it refuses all
+    /// but [`DatabaseTls::DEFAULT`].
+    fn open_database_with(
+        &self,
+        location: &Location,
+        tls: &DatabaseTls,
+        schema: &'static Schema,
+    ) -> Stored<'_, Arc<dyn Database>> {
+        if *tls == DatabaseTls::DEFAULT {
+            return self.open_database(location, schema);
+        }
+        Box::pin(async { Err(StoreError::Unreadable("this runtime has no TLS".into())) })
     }
 }
 

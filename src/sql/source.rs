@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
+use flurm_base::database_tls::DatabaseTls;
 use flurm_base::sync::Mutex;
 use flurm_store::{Schema, StoreError};
 
@@ -42,6 +43,7 @@ pub struct Server {
 /// A database, shared by its [`crate::Writer`] and [`crate::Reader`]s.
 pub struct Source {
     engine: Engine,
+    tls: DatabaseTls,
     pub(crate) schema: &'static Schema,
     pub(crate) wal_bytes_max: u64,
     /// Snapshots keep the write-ahead log above its limit.
@@ -54,6 +56,7 @@ impl Source {
     pub const fn new(engine: Engine, schema: &'static Schema) -> Self {
         Self {
             engine,
+            tls: DatabaseTls::DEFAULT,
             schema,
             wal_bytes_max: WAL_BYTES_MAX,
             wal_is_full: AtomicBool::new(false),
@@ -66,6 +69,12 @@ impl Source {
     pub const fn with_wal_limit(mut self, bytes: u64) -> Self {
         self.wal_bytes_max = bytes;
         self
+    }
+
+    /// Changes how connections to PostgreSQL use TLS.
+    #[must_use]
+    pub fn with_tls(self, tls: DatabaseTls) -> Self {
+        Self { tls, ..self }
     }
 
     /// Makes SQLite transactions fail that would leave less than `bytes` available to `directory`.
@@ -81,7 +90,7 @@ impl Source {
     pub(crate) fn connect(&self, access: Access) -> Result<Box<dyn Connection>, StoreError> {
         Ok(match &self.engine {
             Engine::Sqlite(path) => Box::new(Sqlite::open(path, access)?),
-            Engine::Postgresql(server) => Box::new(Postgresql::connect(server, access)?),
+            Engine::Postgresql(server) => Box::new(Postgresql::connect(server, &self.tls, access)?),
         })
     }
 }

@@ -90,7 +90,8 @@ impl Server {
             Self::Postgres => {
                 let mut command = postgres_program("postgres");
                 command.arg("-D").arg(data).args(["-h", "127.0.0.1", "-p", &port.to_string()]);
-                command.args(["-F", "-B", "16MB", "-k", ""]);
+                // The socket is in the data directory. Its absolute path could be too long.
+                command.args(["-F", "-B", "16MB", "-k", "."]);
                 command.args(["-c", "dynamic_shared_memory_type=mmap"]);
                 command
             }
@@ -113,7 +114,8 @@ impl Server {
     fn template(self) -> PathBuf {
         static INITIALISING: Mutex<()> = Mutex::new(());
         let _alone = INITIALISING.lock().unwrap_or_else(PoisonError::into_inner);
-        let name = format!("empty-{self:?}").to_lowercase();
+        let chosen = chosen_postgres().filter(|_| self == Self::Postgres).unwrap_or_default();
+        let name = format!("empty-{self:?}{}", chosen.display()).to_lowercase().replace('/', "-");
         let template = cache().join(&name);
         if !template.exists() {
             // A PID is not unique among the PID namespaces of ci/conformance.
@@ -147,11 +149,12 @@ fn initialise_mariadb(data: &Path) {
 
 fn initialise_postgres(data: &Path) {
     run(Command::new("chown").arg("postgres:").arg(data));
-    run(postgres_program("initdb").arg("-D").arg(data).args([
+    // It makes the copies small, and came with version 11.
+    let small = chosen_postgres().is_none().then_some("--wal-segsize=1");
+    run(postgres_program("initdb").arg("-D").arg(data).args(small).args([
         "--no-sync",
         "--no-locale",
         "--encoding=UTF8",
-        "--wal-segsize=1",
         "--auth-host=scram-sha-256",
         "--auth-local=peer",
     ]));
@@ -164,13 +167,30 @@ fn initialise_postgres(data: &Path) {
     run(postgres_program("postgres").args(["--single", "-F", "-D"]).arg(data).stdin(input));
 }
 
-/// A command that runs a program of the newest installed PostgreSQL, which refuses to run as root.
-fn postgres_program(name: &str) -> Command {
+/// The installation whose server replaces the newest one.
+fn chosen_postgres() -> Option<PathBuf> {
+    std::env::var_os("FLURM_POSTGRES").map(PathBuf::from)
+}
+
+fn newest_postgres() -> PathBuf {
     let versions = fs::read_dir("/usr/lib/postgresql").expect("ci/packages installs PostgreSQL");
-    let newest = versions.flatten().map(|entry| entry.path()).max().expect("a PostgreSQL version");
+    versions.flatten().map(|entry| entry.path()).max().expect("a PostgreSQL version")
+}
+
+/// A command that runs psql as [`USER`] on [`NAME`], without the caller's environment.
+pub fn psql(host: &str, port: u16) -> Command {
+    let mut command = Command::new(newest_postgres().join("bin/psql"));
+    command.env_clear().env("PGPASSWORD", PASSWORD);
+    command.args(["-Xw", "-h", host, "-p", &port.to_string(), NAME, USER]);
+    command
+}
+
+/// A command that runs a program of PostgreSQL's server, which refuses to run as root.
+fn postgres_program(name: &str) -> Command {
+    let prefix = chosen_postgres().unwrap_or_else(newest_postgres);
     let mut command = Command::new("setpriv");
     command.args(["--reuid=postgres", "--regid=postgres", "--clear-groups"]);
-    command.arg(newest.join("bin").join(name)).current_dir("/");
+    command.arg(prefix.join("bin").join(name)).current_dir("/");
     command
 }
 

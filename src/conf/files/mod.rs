@@ -13,6 +13,7 @@ pub(crate) mod slurmdbd;
 pub(crate) mod slurmdbd_keys;
 #[cfg(test)]
 mod slurmdbd_tests;
+mod slurmdbd_tls;
 pub(crate) mod switches;
 pub(crate) mod topologies;
 pub(crate) mod topology;

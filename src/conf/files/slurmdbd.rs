@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use flurm_base::Span;
+use flurm_base::database_tls::DatabaseTls;
 
 use crate::Parameters;
 use crate::diagnostic::{Diagnostic, Place, Report, Severity};
 use crate::files::slurmdbd_keys::SLURMDBD;
+use crate::files::slurmdbd_tls;
 use crate::keys::key;
 use crate::syntax::fields::list;
 use crate::syntax::source::{self, Loader, Source};
@@ -133,6 +135,9 @@ impl DbdConf {
                 report.error(&conf.place(key), Some(key), "must be above 0");
             }
         }
+        if let Some(text) = conf.tls_warning() {
+            report.warning(&conf.place("StorageParameters"), "StorageParameters", text);
+        }
         conf.warnings = report.into_result()?;
         Ok(conf)
     }
@@ -185,34 +190,22 @@ impl DbdConf {
     /// Returns the database that the `Storage*` keys name.
     pub fn storage(&self) -> Result<DbdStorage, Box<Diagnostic>> {
         const TYPES: &str = "accounting_storage/postgresql or accounting_storage/sqlite";
-        let error = |key: &str, message: String| {
-            let (place, key) = (self.place(key), Some(key.to_owned()));
-            Err(Box::new(Diagnostic { place, severity: Severity::Error, key, message }))
-        };
+        let error = |key: &str, message: String| Err(self.error(key, message));
         let written = self.text("StorageType").unwrap_or_default();
-        let kind = written.to_ascii_lowercase();
-        let wants_tls = self
-            .list("StorageParameters")
-            .iter()
-            .any(|option| option.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("ssl")));
         let password_file = self.text("StoragePassFile");
-        match kind.strip_prefix("accounting_storage/").unwrap_or(&kind) {
+        match self.storage_type().as_str() {
             "sqlite" => match self.text("StorageLoc").filter(|path| path.starts_with('/')) {
                 Some(path) => Ok(DbdStorage::Sqlite(path)),
                 None => error("StorageLoc", "must be the absolute path of the SQLite file".into()),
             },
-            "postgresql" if wants_tls => {
-                let text = "TLS to PostgreSQL is not supported; use a Unix socket or a local proxy";
-                error("StorageParameters", text.into())
-            }
             "postgresql" if password_file.is_some() && self.text("StoragePass").is_some() => {
                 error("StoragePassFile", "excludes StoragePass; set one of them".into())
             }
             "postgresql" if password_file.is_some_and(|path| !path.starts_with('/')) => {
                 error("StoragePassFile", "must be an absolute path".into())
             }
-            "postgresql" => Ok(DbdStorage::Postgresql {
-                hosts: [self.list("StorageHost"), self.list("StorageBackupHost")].concat(),
+            "postgresql" => self.storage_tls().map(|_| DbdStorage::Postgresql {
+                hosts: self.storage_hosts(),
                 port: self.short("StoragePort"),
                 user: self.text("StorageUser").or(self.text("SlurmUser")).unwrap_or_default(),
                 password: self.text("StoragePass"),
@@ -228,6 +221,39 @@ impl DbdConf {
             "" => error("StorageType", format!("must be set to {TYPES}")),
             _ => error("StorageType", format!("`{written}` is not {TYPES}")),
         }
+    }
+
+    /// Returns the TLS options of `StorageParameters`; the default unless they are for PostgreSQL.
+    pub fn storage_tls(&self) -> Result<DatabaseTls, Box<Diagnostic>> {
+        if self.storage_type() != "postgresql" {
+            return Ok(DatabaseTls::DEFAULT);
+        }
+        slurmdbd_tls::parse(&self.list("StorageParameters"))
+            .map_err(|error| self.error("StorageParameters", error.to_string()))
+    }
+
+    fn tls_warning(&self) -> Option<&'static str> {
+        if self.storage_type() == "postgresql" {
+            return slurmdbd_tls::weakness(&self.storage_tls().ok()?, &self.storage_hosts());
+        }
+        let parameters = self.parameters("StorageParameters");
+        let is_set = slurmdbd_tls::OPTIONS.iter().any(|option| parameters.has(option));
+        is_set.then_some("the TLS options have no effect without PostgreSQL")
+    }
+
+    /// `StorageType` in lower case, without its prefix.
+    fn storage_type(&self) -> String {
+        let kind = self.text("StorageType").unwrap_or_default().to_ascii_lowercase();
+        kind.strip_prefix("accounting_storage/").unwrap_or(&kind).to_owned()
+    }
+
+    fn storage_hosts(&self) -> Vec<String> {
+        [self.list("StorageHost"), self.list("StorageBackupHost")].concat()
+    }
+
+    fn error(&self, key: &str, message: String) -> Box<Diagnostic> {
+        let (place, key) = (self.place(key), Some(key.to_owned()));
+        Box::new(Diagnostic { place, severity: Severity::Error, key, message })
     }
 
     fn value(&self, name: &str) -> Option<Value> {

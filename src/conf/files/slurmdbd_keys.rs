@@ -1,6 +1,7 @@
 //! The keys of slurmdbd.conf (slurmdbd.conf(5)).
 
 use crate::Release::{V23_02, V23_11, V24_05, V25_05, V25_11, V26_05};
+use crate::files::slurmdbd_tls;
 use crate::keys::key::Kind::{Flag, Flags, LooseFlags, OneOf, Text, Time};
 use crate::keys::key::{Key, Kind, U16, U32};
 use crate::keys::words;
@@ -81,7 +82,7 @@ pub const SLURMDBD: &[Key] = &[
     key("StorageBackupHost", Text).honoured(),
     key("StorageHost", Text).default("localhost").honoured(),
     key("StorageLoc", Text).honoured(),
-    key("StorageParameters", Text),
+    key("StorageParameters", Text).partly(slurmdbd_tls::OPTIONS),
     key("StoragePass", Text).honoured(),
     key("StoragePassFile", Text).honoured(),
     key("StoragePassScript", Text).since(V25_11),

@@ -1,5 +1,7 @@
 //! Tests of the slurmdbd.conf reader.
 
+use flurm_base::database_tls::{DatabaseTls, Roots, SslMode};
+
 use crate::{DbdConf, DbdStorage, Purge, PurgeUnit};
 
 fn parse(text: &str) -> Result<DbdConf, String> {
@@ -68,6 +70,57 @@ fn storage_is_validated_only_on_request() {
         name: "slurm_acct_db".into(),
     };
     assert!(parse(text).unwrap().storage() == Ok(expected));
+}
+
+fn with_options(options: &str) -> String {
+    format!("StorageType=postgresql\nStorageParameters={options}")
+}
+
+#[test]
+fn tls_options_have_libpqs_names_and_defaults() {
+    let tls = |options| {
+        let conf = parse(&with_options(options)).unwrap();
+        assert_eq!(conf.warnings, []);
+        conf.storage_tls().unwrap()
+    };
+    assert_eq!(DbdConf::default().storage_tls(), Ok(DatabaseTls::DEFAULT));
+    let system = tls("sslrootcert=system");
+    assert_eq!((system.mode, system.roots), (SslMode::VerifyFull, Some(Roots::System)));
+    let all = tls("SSLMode=verify-ca,sslrootcert=/CA,sslcert=/c,sslkey=/k");
+    assert_eq!((all.mode, all.roots), (SslMode::VerifyCa, Some(Roots::File("/CA".into()))));
+    assert_eq!(all.client, Some(("/c".into(), "/k".into())));
+}
+
+#[test]
+fn invalid_tls_options_are_refused() {
+    for (options, cause) in [
+        ("sslmode=on", "`on` is not disable"),
+        ("sslmode", "`` is not disable"),
+        ("sslmode=require,sslmode=disable", "set twice"),
+        ("sslmode=verify-ca", "need sslrootcert"),
+        ("sslmode=require,sslrootcert=system", "needs sslmode=verify-full"),
+        ("sslrootcert=root.crt", "absolute path"),
+        ("sslkey=/k", "set together"),
+        ("sslcrl=/crl", "`sslcrl` is not supported"),
+        ("sslpassword=hunter2", "`sslpassword` is not supported"),
+    ] {
+        let error = storage_error(&with_options(options));
+        assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
+    }
+}
+
+#[test]
+fn tls_options_that_do_not_protect_cause_a_warning() {
+    for (options, cause) in [
+        ("sslrootcert=/ca", "used without TLS"),
+        ("sslmode=disable,sslcert=/c,sslkey=/k", "no effect with sslmode=disable"),
+        ("sslmode=require\nStorageHost=/run/postgresql", "Unix socket"),
+        ("sslmode=require\nStorageType=sqlite", "without PostgreSQL"),
+        ("channel_binding=require", "channel_binding"),
+    ] {
+        let warnings = parse(&with_options(options)).unwrap().warnings;
+        assert!(warnings.iter().any(|warning| warning.message.contains(cause)), "{warnings:?}");
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use flurm_base::database_tls::DatabaseTls;
 use flurm_base::sync::Mutex;
 use flurm_dbd::catalog::CopyState;
 use flurm_dbd::history::{DeferredHour, RollupPiece};
@@ -73,6 +74,14 @@ impl View {
 impl Store {
     pub(crate) async fn open<E: Env>(env: &E, location: &Location) -> Result<Self, StoreError> {
         env.open_database(location, &SCHEMA).await.map(Self::new)
+    }
+
+    pub(crate) async fn open_with<E: Env>(
+        env: &E,
+        location: &Location,
+        tls: &DatabaseTls,
+    ) -> Result<Self, StoreError> {
+        env.open_database_with(location, tls, &SCHEMA).await.map(Self::new)
     }
 
     pub(crate) fn new(database: Arc<dyn Database>) -> Self {

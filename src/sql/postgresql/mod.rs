@@ -4,18 +4,19 @@
 //! sent as arrays, one statement per table.
 
 mod buffer;
+mod connect;
+mod error;
+mod tls;
 mod values;
 
 use std::collections::BTreeMap;
-use std::error::Error;
-use std::time::Duration;
 
+use flurm_base::database_tls::DatabaseTls;
 use flurm_store::{Column, Row, StoreError, Table, Value};
-use postgres::config::TargetSessionAttrs;
-use postgres::error::SqlState;
-use postgres::{Client, NoTls, SimpleQueryMessage};
+use postgres::{Client, SimpleQueryMessage};
 
 use self::buffer::Buffer;
+use self::error::fault;
 use self::values::Parameter;
 use crate::Server;
 use crate::connection::{Access, Connection};
@@ -25,28 +26,16 @@ use crate::statement::{
 
 /// Key of the advisory lock that writers hold: "flurmdbd" in ASCII.
 const WRITE_LOCK: i64 = i64::from_be_bytes(*b"flurmdbd");
-/// Longest wait for a TCP connection.
-const CONNECT_WAIT: Duration = Duration::from_secs(5);
-/// Time after which a silent server host counts as lost.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Pending writes of a table that are sent without waiting for the commit.
 const BUFFER_BYTES_MAX: usize = 8 << 20;
-/// Errors that waiting does not fix.
-const LASTING_ERRORS: [SqlState; 6] = [
-    SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-    SqlState::INVALID_PASSWORD,
-    SqlState::INVALID_CATALOG_NAME,
-    SqlState::INSUFFICIENT_PRIVILEGE,
-    SqlState::DATA_CORRUPTED,
-    SqlState::INDEX_CORRUPTED,
-];
 
 /// Every statement is an index seek, whatever the statistics say. The server notices a lost client
-/// host within 30 seconds.
+/// host within 30 seconds. The settings in `VALUES` came with versions 11 to 13.
 const SETTINGS: &str = "SET enable_seqscan = off; SET enable_bitmapscan = off; \
-    SET enable_sort = off; SET enable_incremental_sort = off; SET jit = off; \
-    SET max_parallel_workers_per_gather = 0; SET plan_cache_mode = force_generic_plan; \
+    SET enable_sort = off; SET max_parallel_workers_per_gather = 0; \
+    SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES ('jit', 'off'), \
+        ('plan_cache_mode', 'force_generic_plan'), ('enable_incremental_sort', 'off')) \
+        AS newer (name, wanted) USING (name); \
     SET client_min_messages = error; SET statement_timeout = '120s'; \
     SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 10; SET tcp_keepalives_count = 2; \
     SELECT set_config('synchronous_commit', 'on', false) \
@@ -65,25 +54,13 @@ pub(crate) struct Postgresql {
 }
 
 impl Postgresql {
-    pub(crate) fn connect(server: &Server, access: Access) -> Result<Self, StoreError> {
+    pub(crate) fn connect(
+        server: &Server,
+        tls: &DatabaseTls,
+        access: Access,
+    ) -> Result<Self, StoreError> {
         let label = format!("PostgreSQL {}:{}/{}", server.hosts, server.port, server.name);
-        let mut config = Client::configure();
-        for host in server.hosts.split(',') {
-            config.host(host);
-        }
-        if let Some(password) = &server.password {
-            config.password(password);
-        }
-        config.port(server.port).user(&server.user).dbname(&server.name);
-        config.application_name(if access == Access::Read {
-            "flurm reader"
-        } else {
-            "flurm writer"
-        });
-        config.target_session_attrs(TargetSessionAttrs::ReadWrite);
-        config.connect_timeout(CONNECT_WAIT).tcp_user_timeout(SILENCE_MAX);
-        config.keepalives_idle(KEEPALIVE_INTERVAL).keepalives_interval(KEEPALIVE_INTERVAL);
-        let client = config.connect(NoTls).map_err(|error| fault(&label, &error))?;
+        let client = connect::connect(server, tls, access, &label)?;
         let (statements, buffers) = (BTreeMap::new(), BTreeMap::new());
         let mut this = Self { client, label, statements, buffers };
         let encoding = this.last_value(SETTINGS)?;
@@ -94,14 +71,8 @@ impl Postgresql {
         Ok(this)
     }
 
-    /// Runs statements in one round trip, and returns the first column of all their rows.
     fn values(&mut self, sql: &str) -> Result<Vec<String>, StoreError> {
-        let messages = self.client.simple_query(sql).map_err(|error| fault(&self.label, &error))?;
-        let value = |message: &SimpleQueryMessage| match message {
-            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
-            _ => None,
-        };
-        Ok(messages.iter().filter_map(value).collect())
+        first_column(&mut self.client, sql).map_err(|error| fault(&self.label, &error))
     }
 
     fn last_value(&mut self, sql: &str) -> Result<String, StoreError> {
@@ -153,14 +124,13 @@ impl Postgresql {
     }
 }
 
-fn fault(label: &str, error: &postgres::Error) -> StoreError {
-    let text = match (error.as_db_error(), error.source()) {
-        (Some(reported), _) => format!("{label}: {}", reported.message()),
-        (None, Some(cause)) => format!("{label}: {error}: {cause}"),
-        (None, None) => format!("{label}: {error}"),
+/// Runs statements in one round trip, and returns the first column of all their rows.
+fn first_column(client: &mut Client, sql: &str) -> Result<Vec<String>, postgres::Error> {
+    let value = |message: &SimpleQueryMessage| match message {
+        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+        _ => None,
     };
-    let is_lasting = error.code().is_some_and(|code| LASTING_ERRORS.contains(code));
-    if is_lasting { StoreError::Unreadable(text) } else { StoreError::Unavailable(text) }
+    Ok(client.simple_query(sql)?.iter().filter_map(value).collect())
 }
 
 fn unnest(columns: &[Column]) -> String {
@@ -277,10 +247,10 @@ impl Connection for Postgresql {
     }
 
     fn explain(&mut self, table: &'static Table, range: &Range<'_>) -> Result<String, StoreError> {
-        // The plan is generic, so it does not depend on the values.
-        let nulls = vec!["NULL"; range.values.len() + 1].join(", ");
+        // The plan is generic from version 12. Older servers need values, of any column's type.
+        let values = vec!["'1'"; range.values.len() + 1].join(", ");
         let plan = self.values(&format!(
-            "PREPARE explained AS {}; EXPLAIN (COSTS OFF) EXECUTE explained({nulls}); \
+            "PREPARE explained AS {}; EXPLAIN (COSTS OFF) EXECUTE explained({values}); \
              DEALLOCATE explained",
             text(table, Statement::Scan(range.shape))
         ))?;

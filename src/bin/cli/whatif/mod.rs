@@ -101,8 +101,8 @@ impl Options {
         let (path, selection) = (&self.record, &self.selection);
         let mut workload = if path.is_dir() {
             log::read(path)?
-        } else if let Some(location) = store::location(path)? {
-            store::read(location, selection)?
+        } else if let Some((location, tls)) = store::location(path)? {
+            store::read(location, tls, selection)?
         } else if std::fs::metadata(path)?.len() > RECORD_BYTES_MAX {
             return Err(WhatifError::TooLong);
         } else {

@@ -3,7 +3,8 @@
 use std::io::Read;
 use std::path::Path;
 
-use flurm_conf::{DbdConf, DbdStorage};
+use flurm_base::database_tls::DatabaseTls;
+use flurm_conf::{DbdConf, DbdStorage, Diagnostic};
 use flurm_dbd::history::{EXPORT_COLUMNS, export_jobs};
 use flurm_rt::Location;
 
@@ -17,7 +18,7 @@ use crate::conf_files::{self, InvalidConf};
 const SQLITE_MAGIC: [u8; 16] = *b"SQLite format 3\0";
 
 /// The database that `path` is, or names if it is flurmdbd's configuration.
-pub(super) fn location(path: &Path) -> Result<Option<Location>, WhatifError> {
+pub(super) fn location(path: &Path) -> Result<Option<(Location, DatabaseTls)>, WhatifError> {
     if path.file_name().is_some_and(|name| name.to_string_lossy().ends_with("dbd.conf")) {
         let conf = DbdConf::parse(&conf_files::load, &path.to_string_lossy());
         return configured(&conf.map_err(InvalidConf::from)?).map(Some);
@@ -25,11 +26,13 @@ pub(super) fn location(path: &Path) -> Result<Option<Location>, WhatifError> {
     // A pipe can be read only once.
     let mut start = [0; SQLITE_MAGIC.len()];
     let has_start = path.is_file() && std::fs::File::open(path)?.read_exact(&mut start).is_ok();
-    Ok((has_start && start == SQLITE_MAGIC).then(|| Location::Sqlite(path.to_owned())))
+    let is_sqlite = has_start && start == SQLITE_MAGIC;
+    Ok(is_sqlite.then(|| (Location::Sqlite(path.to_owned()), DatabaseTls::DEFAULT)))
 }
 
-fn configured(conf: &DbdConf) -> Result<Location, WhatifError> {
-    Ok(match conf.storage().map_err(|error| WhatifError::Storage(error.to_string()))? {
+fn configured(conf: &DbdConf) -> Result<(Location, DatabaseTls), WhatifError> {
+    let invalid = |error: Box<Diagnostic>| WhatifError::Storage(error.to_string());
+    let location = match conf.storage().map_err(invalid)? {
         DbdStorage::Sqlite(path) => Location::Sqlite(path.into()),
         DbdStorage::Postgresql { hosts, port, user, password, name } => {
             let in_file = conf.text("StoragePassFile").map(std::fs::read_to_string).transpose()?;
@@ -37,13 +40,18 @@ fn configured(conf: &DbdConf) -> Result<Location, WhatifError> {
                 in_file.map(|text| text.trim_end_matches(['\r', '\n']).to_owned()).or(password);
             Location::Postgres { host: hosts.join(","), port, user, password, name }
         }
-    })
+    };
+    Ok((location, conf.storage_tls().map_err(invalid)?))
 }
 
-pub(super) fn read(location: Location, selection: &Selection) -> Result<Workload, WhatifError> {
+pub(super) fn read(
+    location: Location,
+    tls: DatabaseTls,
+    selection: &Selection,
+) -> Result<Workload, WhatifError> {
     let (header, mut reader, mut result) =
         (Header::of(&EXPORT_COLUMNS), Reader::new(selection), Ok(()));
-    flurm_rt_tokio::read_database(location, &flurm_dbd::SCHEMA, |tx| {
+    flurm_rt_tokio::read_database_with(location, tls, &flurm_dbd::SCHEMA, |tx| {
         export_jobs(tx, |cells| {
             if result.is_ok() {
                 result = reader.add(&header.row_of(cells.into()));

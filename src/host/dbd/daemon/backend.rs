@@ -29,7 +29,7 @@ use crate::trace::Sampler;
 use crate::{LogControl, LogLevels, Notify, ProcessIdentity, conf_files};
 
 /// Keys that a reload does not apply.
-const STARTUP_KEYS: [&str; 15] = [
+const STARTUP_KEYS: [&str; 16] = [
     "CommunicationParameters",
     "DbdAddr",
     "DbdHost",
@@ -40,6 +40,7 @@ const STARTUP_KEYS: [&str; 15] = [
     "StorageBackupHost",
     "StorageHost",
     "StorageLoc",
+    "StorageParameters",
     "StoragePass",
     "StoragePassFile",
     "StoragePort",

@@ -4,6 +4,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
+use flurm_base::database_tls::DatabaseTls;
 use flurm_conf::{DbdConf, DbdStorage};
 use flurm_rt::{Addr, AsyncRuntime, Env, Fs, Ident, Location, Net};
 use flurm_store::StoreError;
@@ -53,11 +54,11 @@ pub(super) fn location(conf: &DbdConf) -> Result<Location, DaemonError> {
     })
 }
 
-/// Like [`location`], with the password from `StoragePassFile`.
+/// Like [`location`], with the password from `StoragePassFile`, and the TLS settings.
 pub(in crate::dbd) async fn login<E: Env>(
     env: &E,
     conf: &DbdConf,
-) -> Result<Location, DaemonError> {
+) -> Result<(Location, DatabaseTls), DaemonError> {
     let mut location = location(conf)?;
     if let (Location::Postgres { password, .. }, Some(path)) =
         (&mut location, conf.text("StoragePassFile"))
@@ -66,7 +67,7 @@ pub(in crate::dbd) async fn login<E: Env>(
         *password =
             Some(read.map_err(|source| DaemonError::Password { path: path.clone(), source })?);
     }
-    Ok(location)
+    Ok((location, conf.storage_tls().map_err(DaemonError::Storage)?))
 }
 
 async fn read_password<E: Env>(env: &E, path: &Path) -> Result<String, PasswordError> {
@@ -84,10 +85,10 @@ async fn read_password<E: Env>(env: &E, path: &Path) -> Result<String, PasswordE
 
 /// Opens the database, and waits for a server that is down.
 pub(super) async fn open_store<E: Env>(env: &E, conf: &DbdConf) -> Result<Store, DaemonError> {
-    let location = login(env, conf).await?;
+    let (location, tls) = login(env, conf).await?;
     let (is_server, mut logged) = (matches!(location, Location::Postgres { .. }), None);
     loop {
-        match Store::open(env, &location).await {
+        match Store::open_with(env, &location, &tls).await {
             Err(error @ StoreError::Unavailable(_)) if is_server => {
                 if logged.as_ref() != Some(&error) {
                     tracing::error!("{error}; retrying every {CONNECT_PAUSE:?}");

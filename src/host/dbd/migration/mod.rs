@@ -152,14 +152,14 @@ pub async fn run<E: Env>(
     options: &Options<'_>,
     report: &mut dyn FnMut(Progress<'_>),
 ) -> Result<Vec<String>, String> {
-    let location = super::daemon::login(&env, options.target).await?;
+    let (location, tls) = super::daemon::login(&env, options.target).await?;
     let site = Site::load(env.clone(), options).await?;
     let mut source = site.source(options).await?;
     if options.is_final {
         site.check_fence().await?;
     }
     jobs::check_rights(&mut source).await?;
-    let store = Store::open(&env, &location).await.map_err(|error| error.to_string())?;
+    let store = Store::open_with(&env, &location, &tls).await.map_err(|error| error.to_string())?;
     let (began, zone) = (env.clock().wall().secs(), crate::time_zone::load(&env).await);
     let (rescans, omissions) = (options.rescans, Vec::new());
     let mut run = Run { source, store, number: 0, began, zone, rescans, report, omissions };

@@ -52,9 +52,9 @@ pub(crate) enum Kind {
 
 pub(crate) struct Fixture {
     pub(crate) kind: Kind,
-    directory: PathBuf,
+    pub(crate) directory: PathBuf,
     port: ports::Held,
-    server: Option<Daemon>,
+    pub(crate) server: Option<Daemon>,
     memory: Memory,
     writer: Option<Writer>,
 }
@@ -94,15 +94,19 @@ impl Fixture {
         self.directory.join(format!("store/accounting.db{suffix}"))
     }
 
+    pub(crate) fn address(&self) -> Server {
+        Server {
+            hosts: "127.0.0.1".into(),
+            port: self.port.first,
+            user: database::USER.into(),
+            password: Some(database::PASSWORD.into()),
+            name: database::NAME.into(),
+        }
+    }
+
     pub(crate) fn source(&self, schema: &'static Schema) -> Source {
         let engine = match self.kind {
-            Kind::Postgresql => Engine::Postgresql(Server {
-                hosts: "127.0.0.1".into(),
-                port: self.port.first,
-                user: database::USER.into(),
-                password: Some(database::PASSWORD.into()),
-                name: database::NAME.into(),
-            }),
+            Kind::Postgresql => Engine::Postgresql(self.address()),
             Kind::Memory | Kind::Sqlite => Engine::Sqlite(self.file("")),
         };
         Source::new(engine, schema)

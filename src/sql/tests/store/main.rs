@@ -6,6 +6,7 @@ mod contract;
 mod fixture;
 mod random;
 mod recovery;
+mod tls;
 
 use fixture::{Fixture, Kind};
 

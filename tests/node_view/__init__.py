@@ -1,0 +1,1 @@
+"""Compares what other programs can observe on a node under slurmd and under flurmd."""

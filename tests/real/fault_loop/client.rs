@@ -84,7 +84,9 @@ pub(super) fn stores(cluster: &Cluster) -> Vec<(String, Client)> {
         let path = cluster.folder.join(format!("store{number}.conf"));
         let text = conf.replace("StorageHost=127.0.0.1", &format!("StorageHost={address}"));
         std::fs::write(&path, text).unwrap();
-        (address, Client::new(&path, &cluster.work()))
+        // slurmdbd refuses the clients of a later release.
+        let release = cluster.client().of_release();
+        (address, Client::new(&path, &cluster.work()).release(release))
     };
     (1..=count).map(store).collect()
 }

@@ -127,6 +127,32 @@ pub mod bytes {
     }
 }
 
+/// Like [`bytes`], for an `Option<Vec<u8>>`.
+pub mod optional_bytes {
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize)]
+    struct Borrowed<'a>(#[serde(serialize_with = "super::bytes::serialize")] &'a [u8]);
+
+    #[derive(Deserialize)]
+    struct Owned(#[serde(with = "super::bytes")] Vec<u8>);
+
+    /// Writes the bytes.
+    pub fn serialize<S: Serializer>(
+        bytes: &Option<Vec<u8>>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        bytes.as_deref().map(Borrowed).serialize(serializer)
+    }
+
+    /// Reads the bytes.
+    pub fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Vec<u8>>, D::Error> {
+        Ok(Option::deserialize(deserializer)?.map(|Owned(bytes)| bytes))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

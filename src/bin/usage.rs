@@ -98,7 +98,8 @@ pub fn flurmd() -> Command {
             option(
                 "conf-server",
                 "HOST[:PORT],...",
-                "Fetch the configuration from a controller (configless mode)",
+                "Fetch the configuration from a controller (configless mode). Without a slurm.conf, the \
+                 default is SLURM_CONF_SERVER or the DNS SRV record _slurmctld._tcp",
             ),
             option("d", "FILE", "Step daemon to run (default: flurmstepd beside this program)"),
             slurm_conf(),

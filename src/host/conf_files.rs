@@ -15,7 +15,7 @@ use flurm_base::sync::Mutex;
 use flurm_conf::associations::{self, Associations, Parsed};
 use flurm_conf::{
     BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf,
-    JobContainerConf, Loader, OciConf, Topologies,
+    JobContainerConf, Loader, MpiConf, OciConf, Topologies,
 };
 use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
@@ -32,6 +32,7 @@ static DBD_CONFS: ParseCache<DbdConf> = ParseCache::new();
 static GRES_CONFS: ParseCache<GresConf> = ParseCache::new();
 static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
 static BURST_CONFS: ParseCache<BurstConf> = ParseCache::new();
+static MPI_CONFS: ParseCache<MpiConf> = ParseCache::new();
 static OCI_CONFS: ParseCache<OciConf> = ParseCache::new();
 static TOPOLOGIES: ParseCache<Topologies> = ParseCache::new();
 
@@ -187,6 +188,15 @@ pub(crate) async fn read_cgroup_conf<E: Env>(
 ) -> Result<Arc<CgroupConf>, ConfError> {
     let path = conf_path.with_file_name("cgroup.conf");
     Ok(read_optional(env, &path, &CGROUP_CONFS, CgroupConf::parse).await?.unwrap_or_default())
+}
+
+/// Reads mpi.conf beside slurm.conf, where there is one.
+pub(crate) async fn read_mpi_conf<E: Env>(
+    env: &E,
+    conf_path: &Path,
+) -> Result<Arc<MpiConf>, ConfError> {
+    let path = conf_path.with_file_name("mpi.conf");
+    Ok(read_optional(env, &path, &MPI_CONFS, MpiConf::parse).await?.unwrap_or_default())
 }
 
 /// Reads burst_buffer.conf beside slurm.conf, or burst_buffer_lua.conf, where there is one.

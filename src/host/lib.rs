@@ -7,6 +7,7 @@
 
 pub mod admin;
 mod auth;
+mod captured;
 mod compat;
 mod conf_files;
 pub mod configless;

@@ -1,5 +1,8 @@
 //! Runs site-configured job and node programs on behalf of a daemon.
 
+use flurm_rt::Standard;
+
+use crate::captured::{Captured, LOGGED_BYTES_MAX};
 use crate::log_target::SITE_PROGRAM;
 use std::io;
 use std::path::PathBuf;
@@ -78,6 +81,23 @@ pub(crate) async fn run_while<E: Env>(
     site: SiteProgram,
     wanted: impl Fn() -> bool + Send + Sync,
 ) -> Result<(), ProgramError> {
+    run_with(env, site, Output::Null, wanted).await
+}
+
+/// Like [`run`], and logs the output if the program fails.
+///
+/// # Errors
+/// It cannot be started, fails or times out.
+pub(crate) async fn run_logged<E: Env>(env: &E, site: SiteProgram) -> Result<(), ProgramError> {
+    run_with(env, site, Output::Pipe, || true).await
+}
+
+async fn run_with<E: Env>(
+    env: &E,
+    site: SiteProgram,
+    stdout: Output,
+    wanted: impl Fn() -> bool + Send + Sync,
+) -> Result<(), ProgramError> {
     tracing::debug!(target: SITE_PROGRAM, "running {}", site.command);
     let mut argv: Vec<String> = site.command.split_whitespace().map(str::to_owned).collect();
     let Some(program) = argv.first().cloned() else { return Ok(()) };
@@ -86,11 +106,23 @@ pub(crate) async fn run_while<E: Env>(
     let failed = |source| ProgramError::Container { program: program.clone(), source };
     let container = proc.container(&site.container).await.map_err(failed)?;
     let (environment, name) = (site.environment, site.container);
-    let spawn = Spawn { environment, container: Some(name), ..Spawn::new(&program, argv) };
+    let spawn = Spawn {
+        environment,
+        container: Some(name),
+        work_dir: proc.work_dir(),
+        stdout: stdout.clone(),
+        stderr: Output::SameAsStdout,
+        ..Spawn::new(&program, argv)
+    };
     let outcome = match proc.spawn(spawn).await {
         Err(error) => Err(ProgramError::Spawn { program: program.clone(), source: error }),
-        Ok(child) => {
+        Ok(mut child) => {
+            let output = (stdout == Output::Pipe)
+                .then(|| Captured::start::<E>(&mut child, Standard::Output, LOGGED_BYTES_MAX));
             let waited = waited::<E>(child, &container, site.limit, wanted).await;
+            if let Some(output) = output.filter(|_| waited.is_err()) {
+                output.log::<E>(&program).await;
+            }
             waited.map_err(|source| ProgramError::Wait { program: program.clone(), source })
         }
     };

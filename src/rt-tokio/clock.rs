@@ -1,9 +1,16 @@
 //! The machine's clocks.
 #![expect(unsafe_code, reason = "rustix reads the clocks without libc")]
 
+use std::io;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
 use flurm_base::{Span, Time};
 use flurm_rt::Clock;
 use libc::timespec;
+use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
+
+use tokio::io::unix::AsyncFd;
 
 /// The kernel's clocks: `CLOCK_REALTIME`, `CLOCK_BOOTTIME` and the boot time.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,6 +32,23 @@ impl Clock for SystemClock {
             .map(Time::from_secs)
             .unwrap_or_else(|| self.wall() - self.monotonic())
     }
+}
+
+/// Sleeps by `CLOCK_BOOTTIME`, or by tokio's clock if no descriptor is free.
+pub(crate) async fn sleep_through_suspend(duration: Duration) {
+    let Ok(timer) = boot_timer(duration) else { return tokio::time::sleep(duration).await };
+    // Either timer may expire first.
+    let _ = tokio::time::timeout(duration, timer.readable()).await;
+}
+
+fn boot_timer(duration: Duration) -> io::Result<AsyncFd<OwnedFd>> {
+    let flags = TimerfdFlags::CLOEXEC | TimerfdFlags::NONBLOCK;
+    let timer = rustix::time::timerfd_create(TimerfdClockId::Boottime, flags)?;
+    let it_value = Timespec::try_from(duration).map_err(io::Error::other)?;
+    let once = Itimerspec { it_interval: Timespec::default(), it_value };
+    rustix::time::timerfd_settime(&timer, TimerfdTimerFlags::empty(), &once)?;
+    // SAFETY: the descriptor is owned, so it stays open and the same.
+    Ok(unsafe { AsyncFd::register(timer) }?)
 }
 
 /// Reads a clock through libc, as tokio's timers do, so that a preloaded library moves both alike.

@@ -75,21 +75,35 @@ struct Group {
     /// The cgroup that tracks its processes.
     path: PathBuf,
     layout: Arc<Layout>,
+    /// Their name in `layout`.
+    name: String,
+    /// Whether the job has claimed Slurm's paths. Its cgroups then stay until it releases them.
+    is_claimed: bool,
+}
+
+impl Kind {
+    fn cgroup(layout: Arc<Layout>, name: String, is_claimed: bool) -> Self {
+        Self::Cgroup(Arc::new(Group { path: layout.tracker.join(&name), layout, name, is_claimed }))
+    }
 }
 
 impl SystemContainer {
     /// Creates or opens a container for a new process. May block.
     pub(crate) fn open(placement: &Placement, name: &str, usages: &UsageTable) -> io::Result<Self> {
         check_name(name)?;
-        let kind = match placement.layout_of(name) {
-            Some(layout) => {
+        let _ordered = cgroup::CLAIMS.lock();
+        let kind = match (placement.claim_of(name)?, placement.layout_of(name)) {
+            (Some(claim), _) => {
+                let name = claim.open(name)?;
+                Kind::cgroup(Arc::new(claim.layout), name, true)
+            }
+            (None, Some(layout)) => {
                 layout
                     .open(name)
                     .or_else(|_| placement.revive().and_then(|()| layout.open(name)))?;
-                let path = layout.tracker.join(name);
-                Kind::Cgroup(Arc::new(Group { path, layout: layout.clone() }))
+                Kind::cgroup(layout.clone(), name.to_owned(), false)
             }
-            None => Kind::Tree,
+            (None, None) => Kind::Tree,
         };
         Ok(Self { name: name.into(), kind, usages: usages.clone() })
     }
@@ -106,7 +120,7 @@ impl SystemContainer {
     /// Opens the cgroups that a new process must join.
     pub(crate) fn enter(&self) -> io::Result<(Vec<OwnedFd>, Option<TargetCgroup>)> {
         match &self.kind {
-            Kind::Cgroup(group) => group.layout.enter(&self.name),
+            Kind::Cgroup(group) => group.layout.enter(&group.name),
             Kind::Tree => Ok(Default::default()),
         }
     }
@@ -207,7 +221,7 @@ impl Container for SystemContainer {
     async fn hold(&self, bounds: &Bounds) -> io::Result<()> {
         let bounds = bounds.clone();
         self.with(move |this| match &this.kind {
-            Kind::Cgroup(group) => group.layout.constrain(&this.name, &bounds),
+            Kind::Cgroup(group) => group.layout.constrain(&group.name, &bounds),
             Kind::Tree => {
                 let text = "resource limits require cgroups, which are disabled or not writable";
                 Err(io::Error::new(io::ErrorKind::Unsupported, text))
@@ -218,7 +232,7 @@ impl Container for SystemContainer {
 
     async fn killed_for_memory(&self) -> io::Result<u64> {
         self.with(|this| match &this.kind {
-            Kind::Cgroup(group) => group.layout.killed_for_memory(&this.name),
+            Kind::Cgroup(group) => group.layout.killed_for_memory(&group.name),
             Kind::Tree => Ok(0),
         })
         .await
@@ -227,7 +241,7 @@ impl Container for SystemContainer {
     async fn usage(&self) -> io::Result<Usage> {
         self.with(|this| match &this.kind {
             Kind::Cgroup(group) => {
-                let counted = cgroup::usage(&group.layout, &this.name)?;
+                let counted = cgroup::usage(&group.layout, &group.name)?;
                 let seen = this.usages.seen(&this.name, counted.max_rss_kib);
                 let is_counted = group.layout.v2().or(group.layout.v1("cpuacct")).is_some();
                 Ok(if is_counted {
@@ -252,7 +266,8 @@ impl Container for SystemContainer {
     async fn remove(&self) -> io::Result<()> {
         self.with(|this| {
             match &this.kind {
-                Kind::Cgroup(group) => group.layout.remove(&this.name)?,
+                Kind::Cgroup(group) if group.is_claimed && !group.name.contains('/') => {}
+                Kind::Cgroup(group) => group.layout.remove(&group.name, !group.is_claimed)?,
                 Kind::Tree => tree::remove(&this.name)?,
             }
             this.usages.close(&this.name);

@@ -2,13 +2,17 @@
 //! variable holds its number.
 #![expect(unsafe_code, reason = "a number from the environment becomes a descriptor")]
 
-use std::io;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::net::TcpStream;
-use std::os::fd::{FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_rt::Handed;
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
+use tokio::io::Interest;
+use tokio::net::UnixStream;
 
 use crate::child::FD_FIRST_OWN;
 
@@ -51,4 +55,22 @@ pub(crate) fn copy(handed: &Handed) -> io::Result<OwnedFd> {
     let unknown = || io::Error::new(io::ErrorKind::InvalidInput, "connection from another runtime");
     let socket = handed.0.downcast_ref::<OwnedFd>().ok_or_else(unknown)?;
     Ok(rustix::io::fcntl_dupfd_cloexec(socket, FD_FIRST_OWN)?)
+}
+
+/// Sends `bytes` in one message, with a descriptor.
+pub(crate) async fn send(
+    socket: &UnixStream,
+    bytes: &[u8],
+    descriptor: Option<BorrowedFd<'_>>,
+) -> io::Result<()> {
+    let send = || {
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        if descriptor.is_some() {
+            control.push(SendAncillaryMessage::ScmRights(descriptor.as_slice()));
+        }
+        Ok(rustix::net::sendmsg(socket, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)?)
+    };
+    let sent = socket.async_io(Interest::WRITABLE, send).await?;
+    if sent == bytes.len() { Ok(()) } else { Err(io::ErrorKind::WriteZero.into()) }
 }

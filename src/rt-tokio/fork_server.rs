@@ -5,18 +5,15 @@
 //! is running.
 #![expect(unsafe_code, reason = "forks and overwrites argv")]
 
-use std::io::{self, IoSlice, IoSliceMut, Write};
+use std::io::{self, IoSliceMut, Write};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use flurm_rt::{Child, ForkServer, Spawn};
-use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags,
-};
-use tokio::io::{AsyncReadExt, Interest};
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
+use tokio::io::AsyncReadExt;
 use tokio::sync::Mutex;
 
 use crate::fd_passing;
@@ -131,19 +128,7 @@ impl Running {
     /// Requests a fork. An error means that no child is running.
     async fn request_fork(&mut self, argv: &[u8], spawn: &Spawn) -> io::Result<i32> {
         let handed = spawn.handed.as_ref().map(fd_passing::copy).transpose()?;
-        let given: Vec<_> = handed.iter().map(AsFd::as_fd).collect();
-        let send = || {
-            let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-            let mut control = SendAncillaryBuffer::new(&mut space);
-            if !given.is_empty() {
-                control.push(SendAncillaryMessage::ScmRights(&given));
-            }
-            let bytes = [IoSlice::new(argv)];
-            Ok(rustix::net::sendmsg(&self.channel, &bytes, &mut control, SendFlags::NOSIGNAL)?)
-        };
-        if self.channel.async_io(Interest::WRITABLE, send).await? != argv.len() {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
+        fd_passing::send(&self.channel, argv, handed.as_ref().map(AsFd::as_fd)).await?;
         read_reply(&mut self.channel).await
     }
 }

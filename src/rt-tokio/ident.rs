@@ -197,6 +197,34 @@ fn path(pointer: *const c_char) -> PathBuf {
     PathBuf::from(OsStr::from_bytes(bytes))
 }
 
+/// Returns the canonical name and the aliases of `host`. Blocks.
+pub fn host_aliases(host: &str) -> Vec<String> {
+    unsafe extern "C" {
+        /// `getaddrinfo` gives no aliases.
+        fn gethostbyname_r(
+            name: *const c_char,
+            entry: *mut libc::hostent,
+            buffer: *mut c_char,
+            length: usize,
+            found: *mut *mut libc::hostent,
+            error: *mut c_int,
+        ) -> c_int;
+    }
+    let Ok(host) = CString::new(host) else { return Vec::new() };
+    let (mut entry, mut buffer) = (MaybeUninit::uninit(), vec![0; 64 << 10]);
+    let (mut found, mut error) = (ptr::null_mut(), 0);
+    // SAFETY: all pointers outlive the call. The entry then points to C strings in `buffer`, and its
+    // list of aliases ends with null.
+    unsafe {
+        let (bytes, length) = (buffer.as_mut_ptr(), buffer.len());
+        gethostbyname_r(host.as_ptr(), entry.as_mut_ptr(), bytes, length, &mut found, &mut error);
+        let Some(found) = found.as_ref() else { return Vec::new() };
+        let aliases = (0..).map(|at| *found.h_aliases.add(at));
+        let names = [found.h_name].into_iter().chain(aliases).take_while(|name| !name.is_null());
+        names.map(|name| CStr::from_ptr(name).to_string_lossy().into_owned()).collect()
+    }
+}
+
 /// Returns the name of the host that has `address`, if it has one. Blocks.
 pub fn host_name_of(address: IpAddr) -> Option<String> {
     let mut name = [0_u8; libc::NI_MAXHOST as usize];

@@ -12,6 +12,7 @@ mod container;
 mod daemon;
 mod database;
 mod disk;
+mod dns;
 mod executors;
 mod fd_passing;
 mod fork_server;
@@ -45,16 +46,17 @@ pub use container::{Containment, SystemContainer};
 pub use daemon::{Readiness, become_user, detach, silence};
 pub use database::{read_database, read_database_with};
 pub use disk::{Disk, DiskFile};
+pub use dns::srv_records;
 pub use fd_passing::{HANDED, keep_handed};
 pub use fork_server::{CHANNEL as NURSERY, serve_as_nursery};
-pub use ident::{Users, host_name_of};
+pub use ident::{Users, host_aliases, host_name_of};
 pub use limits::raise_open_files;
 pub use local_time::{local_now, local_time};
 pub use lua::{LuaCallback, LuaData, SystemLua};
 pub use memory::forget_code;
 pub use net::{Network, SocketListener, Stream, guard};
 pub use openraft_rt_tokio::TokioRuntime;
-pub use pmix::OpenPmix;
+pub use pmix::{OpenPmix, pmix_version};
 pub use process::Processes;
 pub use process::SYSLOG_SOCKET;
 pub use terminal::SystemTerminal;
@@ -179,6 +181,18 @@ impl Env for Tokio {
     #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read the variable")]
     fn library_path(&self) -> Option<String> {
         std::env::var("LD_LIBRARY_PATH").ok()
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read them")]
+    fn variables(&self) -> Vec<String> {
+        let entry = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+            Some(format!("{}={}", name.to_str()?, value.to_str()?))
+        };
+        std::env::vars_os().filter_map(entry).collect()
+    }
+
+    async fn sleep_through_suspend(&self, span: flurm_base::Span) {
+        clock::sleep_through_suspend(span.duration()).await;
     }
 
     fn run_on<T: Send + 'static>(

@@ -16,7 +16,7 @@ pub(crate) enum LibraryError {
 
 flurm_base::into_string!(LibraryError);
 
-/// A loaded library. It is never unloaded.
+/// A loaded library. It stays loaded unless it is closed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SharedLibrary(*mut c_void);
 
@@ -29,6 +29,15 @@ impl SharedLibrary {
             true => Err(LibraryError::Open(file.to_string_lossy().into(), last_error())),
             false => Ok(Self(handle)),
         }
+    }
+
+    /// Unloads the library.
+    ///
+    /// # Safety
+    /// Nothing of it is in use, or is used afterwards.
+    pub(crate) unsafe fn close(self) {
+        // SAFETY: the handle is that of an open library.
+        unsafe { libc::dlclose(self.0) };
     }
 
     /// Returns the address of a symbol.

@@ -174,6 +174,12 @@ impl Net for Network {
         TcpStream::from_std(fd_passing::take()?).ok().map(Stream::Tcp)
     }
 
+    async fn send_descriptor(stream: &mut Stream, path: &Path) -> io::Result<()> {
+        let Stream::Local(stream) = stream else { return Err(io::ErrorKind::Unsupported.into()) };
+        let file = std::fs::File::open(path)?;
+        fd_passing::send(stream, &[0], Some(file.as_fd())).await
+    }
+
     fn acknowledge(stream: &Stream) {
         if let Stream::Tcp(stream) = stream {
             // A failure only costs time.

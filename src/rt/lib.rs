@@ -11,6 +11,7 @@ mod compat;
 mod database;
 mod disk;
 mod executor;
+mod job_cgroups;
 mod namespace;
 mod net;
 mod plugins;
@@ -20,6 +21,7 @@ mod process;
 pub use database::{Database, Location, Snapshot, Stored, Work};
 pub use disk::{Access, Entry, File, FolderLock, Fs, OpenMode};
 pub use executor::Executor;
+pub use job_cgroups::{JobCgroup, JobCgroups};
 pub use namespace::{CharacterDevice, MountNamespace, Namespaces, StreamsOpen};
 pub use net::{Addr, Listener, Net, Peer, PeerCredential};
 pub use openraft_rt::{
@@ -79,6 +81,14 @@ pub trait Env: Clone + Send + Sync + 'static {
     /// The daemon's `LD_LIBRARY_PATH`, for its helpers that load a vendor's library.
     fn library_path(&self) -> Option<String> {
         None
+    }
+    /// The daemon's environment, as `NAME=value` entries.
+    fn variables(&self) -> Vec<String> {
+        Vec::new()
+    }
+    /// Sleeps by [`Clock::monotonic`]. Unlike the runtime's timers, that runs during a system suspend.
+    fn sleep_through_suspend(&self, span: Span) -> impl Future<Output = ()> + Send {
+        Self::Rt::sleep(span.duration())
     }
     /// Runs `future`, and the tasks that it spawns, on `executor`. It may start at once, and may
     /// continue if the result is dropped. By default it runs in the task that awaits the result.

@@ -94,6 +94,14 @@ pub trait Net: Send + Sync + 'static {
     fn handed(&self) -> Option<Self::Stream> {
         None
     }
+    /// Opens `path` for reading, and sends the descriptor over a local socket as Slurm's
+    /// `send_fd_over_socket` does.
+    fn send_descriptor(
+        _stream: &mut Self::Stream,
+        _path: &std::path::Path,
+    ) -> impl Future<Output = io::Result<()>> + Send {
+        async { Err(io::ErrorKind::Unsupported.into()) }
+    }
     /// True when the peer has closed its sending side and nothing remains to be read: the client
     /// hung up. Must not consume data.
     fn hung_up(stream: &Self::Stream) -> bool;

@@ -78,3 +78,9 @@ pub trait PmixServer: Sized + Send + Sync + 'static {
     /// Requests the data of a local task. [`PmixEvent::Found`] follows once it is published.
     fn find(&self, ticket: u64, rank: u32);
 }
+
+impl PmixJob {
+    /// The variable that names a directory for the tasks' temporary files, which the server creates.
+    /// Without it they use [`Self::folder`].
+    pub const CLIENT_DIR: &str = "FLURM_PMIX_CLIENT_DIR";
+}

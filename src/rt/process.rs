@@ -366,6 +366,10 @@ pub trait Proc: Send + Sync + 'static {
     fn namespaces(&self) -> Option<&dyn Namespaces> {
         None
     }
+    /// Slurm's cgroup paths, if this process can create them.
+    fn job_cgroups(&self) -> Option<&dyn crate::JobCgroups> {
+        None
+    }
     /// Creates or opens a container. Names consist of letters, digits, `_`, `.` and `-`, and are
     /// shared by all processes on the machine.
     ///
@@ -377,6 +381,10 @@ pub trait Proc: Send + Sync + 'static {
     fn alive(&self, pid: u32, started: u64) -> bool;
     /// Returns an opaque start stamp, or `None` if `pid` is not alive.
     fn started_at(&self, pid: u32) -> Option<u64>;
+    /// This process's working directory.
+    fn work_dir(&self) -> PathBuf {
+        "/".into()
+    }
     /// This process's own id.
     fn own_pid(&self) -> u32;
 }

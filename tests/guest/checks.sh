@@ -5,7 +5,7 @@ set -u
 
 limited="user=alice cpus=1 gpu0=yes gpu1=no 10M=yes 200M=no"
 resources=(-n1 --mem=60 --gres=gpu:1)
-scope=/system.slice/flurmstepd.scope
+scope='/system.slice/[fs]lurmstepd.scope'
 failures=0 job=""
 
 # Runs a check in this shell, and stops the others only if it is `required`.
@@ -41,7 +41,7 @@ has_logged() { journalctl --no-pager -u "$1" | grep "$2"; }
 has_state() { scontrol show job "$job" | grep -E "JobState=($1) "; }
 is_idle() { same "$(sinfo -h -o %T)" idle; }
 no_stray() { ! pgrep -a -u alice; }
-no_job_cgroups() { same "$(find /sys/fs/cgroup -name 'flurm_*')" ""; }
+no_job_cgroups() { same "$(find /sys/fs/cgroup -name 'flurm_*' -o -name 'job_*' -o -name 'step_*')" ""; }
 
 has_hierarchies() {
     local found=v1
@@ -100,13 +100,20 @@ keeps_delegation_rules() {
     local root hierarchy
     same "$(property flurmstepd.scope Delegate)" yes || return
     is_in_scope "$(cat pid)" && is_in_scope "$(pgrep -n -x flurmstepd)" || return
-    # The hierarchies that systemd manages hold only its own units at the top.
+    # The hierarchies that systemd manages hold only its own units at the top, and Slurm's v1 paths.
     for hierarchy in . unified systemd memory devices cpuacct; do
         root="/sys/fs/cgroup/$hierarchy/"
         [ -e "$root/cgroup.procs" ] || continue
-        same "$(find "$root" -mindepth 1 -maxdepth 1 -type d -regextype egrep ! -regex '.*\.(slice|scope|mount)')" "" \
+        same "$(find "$root" -mindepth 1 -maxdepth 1 -type d -regextype egrep \
+            ! -regex '.*\.(slice|scope|mount)|.*(memory|devices|cpuacct)/slurm')" "" \
             || return
     done
+}
+
+has_slurms_path() {
+    local path="/slurm/uid_[0-9]+/job_$job"
+    [ "$CGROUP_MODE" != v2 ] || path='/system.slice/slurmstepd.scope/s[0-9A-Z]{13}'
+    grep -E ":$path/step_batch$" "/proc/$(cat pid)/cgroup"
 }
 
 upgrade() {
@@ -122,10 +129,10 @@ step_is_limited() { same "$(alice timeout 120 srun "${resources[@]}" bash /mnt/j
 
 scope_is_recreated() { eventually is_idle && systemctl stop flurmstepd.scope && step_is_limited; }
 
-# IgnoreSystemd gives the layout of earlier versions.
+# With IgnoreSystemd, the job is recorded in /flurm, as in earlier versions.
 job_below_root_is_adopted() {
     eventually is_idle && echo IgnoreSystemd=yes >> /etc/slurm/cgroup.conf && systemctl restart flurmd || return
-    start_job && grep ':/flurm/' "/proc/$(cat pid)/cgroup" || return
+    start_job && compgen -G "/sys/fs/cgroup/$([ "$CGROUP_MODE" = v2 ] || echo unified)/flurm/*_job${job}_*" || return
     sed -i /IgnoreSystemd/d /etc/slurm/cgroup.conf
     survives systemctl restart flurmd && alice scancel "$job" && job_is_gone 'CANCELLED|OUT_OF_MEMORY'
 }
@@ -153,6 +160,7 @@ required "the units start" start_cluster
 required "a job starts" start_job
 check "memory, core and device limits hold" job_is_limited
 check "delegation rules are kept" keeps_delegation_rules
+check "the job has the cgroup path that Slurm gives it" has_slurms_path
 check "the job survives daemon-reload" survives systemctl daemon-reload
 check "the job survives daemon-reexec" survives systemctl daemon-reexec
 check "the job survives a restart of flurmd" survives systemctl restart flurmd

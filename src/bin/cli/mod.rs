@@ -61,6 +61,9 @@ enum Command {
         /// Print JSON.
         #[arg(long)]
         json: bool,
+        /// Load libpmix and print its version.
+        #[arg(long, hide = true)]
+        probe_pmix: bool,
     },
     /// Explain why a job is pending
     ///
@@ -220,7 +223,8 @@ fn execute(cli: Cli) -> Result<ExitCode, CliError> {
     Ok(match cli.command {
         Command::Dev(command) => command.run()?,
         Command::Init(options) => setup::init::run(&conf?, &options)?,
-        Command::Doctor { json } => setup::doctor::run(&conf?, json)?,
+        Command::Doctor { probe_pmix: true, .. } => setup::doctor::pmix::probe(),
+        Command::Doctor { json, .. } => setup::doctor::run(&conf?, json)?,
         Command::Console(options) => console::run(conf, &options)?,
         Command::Explain { job, json } => conf
             .map_err(Into::into)

@@ -41,6 +41,10 @@ pub(crate) enum FetchError {
     InvalidPort { server: String, port: String },
     #[error("{}", .0.join("; "))]
     NoServer(Vec<String>),
+    #[error("there is no {file}, no --conf-server, and {0}", file = super::startup::CONF_DEFAULT)]
+    NoSource(#[source] io::Error),
+    #[error("could not start the runtime: {0}")]
+    Runtime(#[source] io::Error),
     /// The cache cannot be written.
     #[error("{0}")]
     Cache(String),

@@ -3,6 +3,7 @@
 
 mod build_id;
 pub mod cgroups;
+mod conf_server;
 pub mod debug_flags;
 pub(crate) mod error;
 pub mod guard;

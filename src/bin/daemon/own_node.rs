@@ -1,41 +1,35 @@
-//! The local node: its name, detected hardware, and dynamic or configless configuration.
+//! The local node: its name, detected hardware, and dynamic configuration.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use flurm_conf::{Conf, NodeConf, Parameters, Paths};
+use flurm_conf::{Conf, NodeConf, Parameters};
 use flurm_host::configless;
 use flurm_node::machine;
 use flurm_node::pattern::short;
-use flurm_rt::{Clock, Env, Net};
+use flurm_rt::{Clock, Env};
 use flurm_rt_tokio::Tokio;
 
-use super::error::FetchError;
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
-use crate::daemon::startup;
 
-/// Default port for `--conf-server`.
-const PORT_DEFAULT: u16 = 6817;
-/// First delay between attempts to fetch the configuration; it doubles.
-const FETCH_PAUSE_MIN: Duration = Duration::from_millis(500);
-/// Longest delay between those attempts.
-const FETCH_PAUSE_MAX: Duration = Duration::from_secs(5);
+pub use super::conf_server::{fetch_conf, fetch_conf_if_needed};
+
 /// Name of a dynamic node's generated configuration.
 const DYNAMIC_CONF: &str = "slurm.conf";
 /// Subdirectory of the spool that holds it.
 const DYNAMIC_DIR: &str = "conf-dynamic";
 
-/// The node with this name, or the one with this machine's host name.
+/// The node with this name, or the one with this machine's host name, an alias of it, or `localhost`.
 pub fn find<'a>(conf: &'a Conf, name: Option<&str>) -> Result<&'a NodeConf, String> {
     if let Some(name) = name {
         return conf.node(name).ok_or_else(|| format!("slurm.conf has no NodeName={name}"));
     }
     let hostname = Tokio::new().hostname();
+    let hosted_on = |host: &str| conf.nodes.iter().find(|node| node.hostname == host);
+    let by_alias = || flurm_rt_tokio::host_aliases(&hostname).iter().find_map(|it| hosted_on(it));
     let found = conf.nodes.iter().find(|node| short(&node.hostname) == hostname);
+    let found = found.or_else(by_alias).or_else(|| hosted_on("localhost"));
     found.ok_or_else(|| format!("slurm.conf has no node with NodeHostname={hostname}"))
 }
 
@@ -148,111 +142,9 @@ fn link_side_files(slurm_conf: &Path, dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Fetches the configuration from a controller into the spool, and returns the path of slurm.conf.
-/// It tries until a controller sends the files, since nodes may start first.
-pub fn fetch_conf(
-    servers: &str,
-    authinfo: Option<&str>,
-    node: Option<&str>,
-) -> Result<PathBuf, String> {
-    let servers = split_servers(servers)?;
-    if servers.is_empty() {
-        return Err("--conf-server lists no controller".to_owned());
-    }
-    let builder = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = builder.map_err(|error| error.to_string())?;
-    let authinfo = Parameters(authinfo.unwrap_or_default().to_owned());
-    let (env, mut pause) = (Tokio::new(), FETCH_PAUSE_MIN);
-    loop {
-        match runtime.block_on(fetch_once(&env, &servers, authinfo.value("socket"))) {
-            Ok(files) => return Ok(runtime.block_on(write_cache(&env, &files, node))?),
-            Err(text) => eprintln!("flurmd: could not get the configuration: {text}; retrying"),
-        }
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(FETCH_PAUSE_MAX);
-    }
-}
-
-async fn fetch_once(
-    env: &Tokio,
-    servers: &[(String, u16)],
-    socket: Option<&str>,
-) -> Result<Vec<configless::File>, FetchError> {
-    let (own, mut failures) = (startup::own(), Vec::new());
-    for (host, port) in servers {
-        let addrs = env.net().resolve(host, *port).await;
-        let addrs = addrs.inspect_err(|error| failures.push(format!("{host}: {error}")));
-        for addr in addrs.unwrap_or_default() {
-            match configless::fetch(env.clone(), addr, &own, socket.map(Path::new)).await {
-                Ok(files) => return Ok(files),
-                Err(text) => failures.push(text),
-            }
-        }
-    }
-    Err(FetchError::NoServer(failures))
-}
-
-/// Parses a comma-separated list of `host[:port]` or `[address]:port`.
-fn split_servers(servers: &str) -> Result<Vec<(String, u16)>, FetchError> {
-    let split = |server: &str| {
-        if let Ok(addr) = server.parse::<SocketAddr>() {
-            return Ok((addr.ip().to_string(), addr.port()));
-        }
-        match server.split_once(':') {
-            Some((host, port)) if !port.contains(':') => {
-                let port = port.parse().map_err(|_| FetchError::InvalidPort {
-                    server: server.to_owned(),
-                    port: port.to_owned(),
-                })?;
-                Ok((host.to_owned(), port))
-            }
-            _ => Ok((server.to_owned(), PORT_DEFAULT)),
-        }
-    };
-    servers.split(',').map(str::trim).filter(|server| !server.is_empty()).map(split).collect()
-}
-
-/// Writes the files, world-readable, to the cache in the node's spool directory.
-async fn write_cache(
-    env: &Tokio,
-    files: &[configless::File],
-    node: Option<&str>,
-) -> Result<PathBuf, FetchError> {
-    let find_file = |name: &str| {
-        let base = name.rsplit('/').next().unwrap_or(name);
-        let file = files.iter().find(|file| file.name == base);
-        file.map(|file| file.text.clone()).ok_or_else(|| "not sent by the controller".to_owned())
-    };
-    let conf = flurm_conf::parse(&find_file, "slurm.conf");
-    let conf = conf.map_err(InvalidConf::from)?;
-    let pattern = &conf.paths.slurmd_spool_pattern;
-    let spool = PathBuf::from(match find(&conf, node) {
-        Ok(node) => Paths::for_node(pattern, node),
-        // A dynamic node is not listed, and its host name defaults to its name.
-        Err(_) => {
-            let name = node.map_or_else(|| env.hostname(), str::to_owned);
-            pattern.replace("%n", &name).replace("%h", &name)
-        }
-    });
-    let cache = spool.join(configless::CACHE_DIR);
-    configless::write_cache(env, &cache, files).await.map_err(FetchError::Cache)?;
-    Ok(cache.join("slurm.conf"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn servers_are_named_with_and_without_ports() {
-        let split = |text: &str| split_servers(text);
-        let of = |host: &str, port| (host.to_owned(), port);
-        assert_eq!(split("c1").unwrap(), [of("c1", 6817)]);
-        assert_eq!(split("c1:7000, 10.0.0.1").unwrap(), [of("c1", 7000), of("10.0.0.1", 6817)]);
-        assert_eq!(split("[::1]:7000,::2").unwrap(), [of("::1", 7000), of("::2", 6817)]);
-        assert_eq!(split(",").unwrap(), []);
-        assert!(split("c1:port").unwrap_err().to_string().contains("invalid port"));
-    }
 
     #[test]
     fn this_machine_has_processors_and_memory() {

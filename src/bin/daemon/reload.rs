@@ -4,8 +4,9 @@
 //! The installed executable is the path that the daemon was started by, so a package may replace the
 //! file or change a symbolic link.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -29,6 +30,8 @@ const START_DIR: &str = "FLURM_START_DIR";
 const VERSION_MAX: &str = "FLURM_CLUSTER_VERSION_MAX";
 /// Makes `apply` panic on the transitions that it lists, for tests.
 const PLANTED_PANICS: &str = "FLURM_PLANTED_PANICS";
+/// Precedes the node daemon's path in its first argument.
+const TITLE: &str = "slurmd ";
 /// How long the installed executable may take to check itself.
 const CHECK_MAX: Duration = Duration::from_secs(30);
 const CHECK_OUTPUT_MAX: u64 = 64 << 10;
@@ -47,13 +50,31 @@ pub struct Process {
     listeners: Mutex<Option<Listeners>>,
 }
 
+/// Executes the node daemon again with `slurmd` as the first word of its command line, which health
+/// checks look for. The process keeps its name. Call it before [`begin`].
+pub fn take_title() {
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    let path = installed(Path::new(&name), &std::env::current_dir().unwrap_or_default());
+    // The first argument need not be the path that was executed.
+    let is_own = path.canonicalize().is_ok_and(|path| std::env::current_exe().ok() == Some(path));
+    if is_own && !name.as_encoded_bytes().starts_with(TITLE.as_bytes()) {
+        let mut title = OsString::from(TITLE);
+        title.push(&path);
+        let error = Command::new(path).arg0(title).args(arguments).exec();
+        eprintln!("flurmd: could not set the process title: {error}");
+    }
+}
+
 /// Records how the daemon was started, and takes over inherited sockets. Call it first in `main`.
 pub fn begin(program: &str) -> Arc<Process> {
     let is_reloaded = reload::adopt_listeners();
     let start_dir = std::env::var_os(START_DIR).map(PathBuf::from);
     let start_dir = start_dir.or_else(|| std::env::current_dir().ok()).unwrap_or_default();
     let mut arguments = std::env::args_os();
-    let installed = installed(Path::new(&arguments.next().unwrap_or_default()), &start_dir);
+    let name = arguments.next().unwrap_or_default();
+    let name = name.as_bytes().strip_prefix(TITLE.as_bytes()).map_or(&*name, OsStr::from_bytes);
+    let installed = installed(Path::new(name), &start_dir);
     let mut build = Build::of(program);
     if let Ok(text) = std::env::var(VERSION_MAX) {
         let (min, max) = (build.cluster_version_min, build.cluster_version_max);

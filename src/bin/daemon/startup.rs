@@ -14,6 +14,8 @@ use rustix::fs::{Access, FlockOperation};
 
 /// Default path of slurm.conf.
 pub const CONF_DEFAULT: &str = "/etc/slurm/slurm.conf";
+/// Where commands find the slurm.conf of a configless node.
+pub(crate) const CONF_FETCHED: &str = "/run/slurm/conf/slurm.conf";
 /// The output of `-V`.
 pub const VERSION: &str = concat!("flurm ", env!("CARGO_PKG_VERSION"));
 /// How long a notification waits for room in the queue of `NOTIFY_SOCKET`.
@@ -24,7 +26,10 @@ const NOTIFY_MAX: Duration = Duration::from_secs(3);
 pub fn conf_path(option: Option<&str>) -> io::Result<PathBuf> {
     let chosen = match option {
         Some(path) => path.to_owned(),
-        None => std::env::var("SLURM_CONF").unwrap_or_else(|_| CONF_DEFAULT.to_owned()),
+        None => std::env::var("SLURM_CONF").unwrap_or_else(|_| {
+            let found = [CONF_DEFAULT, CONF_FETCHED].into_iter().find(|it| Path::new(it).exists());
+            found.unwrap_or(CONF_DEFAULT).to_owned()
+        }),
     };
     super::reload::absolute(chosen)
 }

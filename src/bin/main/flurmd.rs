@@ -13,6 +13,7 @@ use flurm_conf::{Conf, NodeConf, Paths};
 use flurm_host::admin::Executable;
 use flurm_host::{LogControl, Notify, Role, node};
 use rustix::mm::{MlockAllFlags, mlockall};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const PROGRAM: &str = "flurmd";
 
@@ -115,7 +116,17 @@ fn lock_memory() {
     }
 }
 
+/// Raises the limits of CPU time and core files to the hard ones, as slurmd does. Hooks inherit them.
+fn raise_soft_limits() {
+    for resource in [Resource::Cpu, Resource::Core] {
+        let maximum = getrlimit(resource).maximum;
+        // Any process may do this.
+        let _ = setrlimit(resource, Rlimit { current: maximum, maximum });
+    }
+}
+
 fn main() -> ExitCode {
+    reload::take_title();
     let process = reload::begin(PROGRAM);
     let args = Args::parse(std::env::args());
     if args.help {
@@ -139,6 +150,11 @@ fn main() -> ExitCode {
                 cgroups::set_up(&env, &prepared.conf, process.is_reloaded())?;
                 if let Err(error) = flurm_rt_tokio::set_node_daemon_oom_score() {
                     tracing::warn!("{error}");
+                }
+                raise_soft_limits();
+                // Detaching has changed to `/`.
+                if let Err(error) = prepared.work_dir.map_or(Ok(()), std::env::set_current_dir) {
+                    tracing::warn!("could not change the working directory: {error}");
                 }
                 if args.lock_memory {
                     lock_memory();
@@ -167,16 +183,14 @@ struct Prepared {
     stepd: PathBuf,
     boots: bool,
     dynamic: Option<String>,
+    /// Where the site's programs run, unless that is the directory that the daemon started in.
+    work_dir: Option<PathBuf>,
 }
 
 fn prepare(args: &Args) -> Result<(Daemon, Prepared), StartError> {
-    let path = match args.conf_server.as_deref() {
-        Some(servers) => {
-            own_node::fetch_conf(servers, args.authinfo.as_deref(), args.node.as_deref())
-                .map_err(StartError::OwnNode)?
-        }
-        None => startup::conf_path(args.conf.as_deref())?,
-    };
+    let sources = (args.conf.as_deref(), args.conf_server.as_deref());
+    let path =
+        own_node::fetch_conf_if_needed(sources, args.authinfo.as_deref(), args.node.as_deref())?;
     let (path, dynamic) = match args.dynamic {
         false => (path, None),
         true => own_node::make(&path, args.node.as_deref(), args.node_conf.as_deref())
@@ -207,14 +221,23 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), StartError> {
     if !stepd.exists() {
         return Err(StartError::StepdMissing(stepd.to_path_buf()));
     }
-    if args.change_directory || args.systemd {
+    let mut work_dir = None;
+    if args.change_directory || mode != Mode::Foreground {
         let spool = conf.paths.slurmd_spool_dir(node);
         startup::change_directory(daemon.log.file.as_deref(), Some(&spool))
             .map_err(StartError::WorkDir)?;
+        work_dir = std::env::current_dir().ok();
     }
     Ok((
         daemon,
-        Prepared { conf: path, node: node.name.clone(), stepd, boots: args.rebooted, dynamic },
+        Prepared {
+            conf: path,
+            node: node.name.clone(),
+            stepd,
+            boots: args.rebooted,
+            dynamic,
+            work_dir,
+        },
     ))
 }
 

@@ -52,6 +52,7 @@ pub struct CgroupConf {
     pub ignore_systemd_on_failure: bool,
     /// `EnableControllers`.
     pub enable_controllers: bool,
+    has_job_id_paths: bool,
     /// The file's values in display form; `None` if there is no file.
     settings: Option<BTreeMap<&'static str, String>>,
     /// Warnings from parsing.
@@ -85,6 +86,7 @@ impl CgroupConf {
             ignore_systemd: number("IgnoreSystemd") == 1,
             ignore_systemd_on_failure: number("IgnoreSystemdOnFailure") == 1,
             enable_controllers: number("EnableControllers") == 1,
+            has_job_id_paths: number("CgroupJobIdPaths") == 1,
             settings: Some(source.settings.iter().filter_map(text).collect()),
             warnings: Vec::new(),
         }
@@ -93,6 +95,11 @@ impl CgroupConf {
     /// Returns the value of a key, if the file sets one.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.settings.as_ref()?.get(key).map(String::as_str).filter(|text| !text.is_empty())
+    }
+
+    /// `CgroupJobIdPaths`.
+    pub fn has_job_id_paths(&self) -> bool {
+        self.has_job_id_paths
     }
 
     /// Returns the sorted entries for `scontrol show config` of `release` (`cgroup_get_conf_list`).

@@ -7,6 +7,7 @@ pub(crate) mod cgroup;
 pub(crate) mod flurm;
 pub(crate) mod gres;
 pub(crate) mod job_container;
+pub(crate) mod mpi;
 pub(crate) mod oci;
 pub(crate) mod plugstack;
 pub(crate) mod slurmdbd;

@@ -25,6 +25,7 @@ impl KeyFile {
         Self { name: "flurm.conf", keys: table::FLURM, is_flat: false },
         Self { name: "gres.conf", keys: table::GRES, is_flat: true },
         Self { name: "job_container.conf", keys: &job_container::LINES, is_flat: true },
+        Self { name: "mpi.conf", keys: table::MPI, is_flat: false },
         Self { name: "oci.conf", keys: table::OCI, is_flat: false },
         Self { name: "slurmdbd.conf", keys: slurmdbd_keys::SLURMDBD, is_flat: false },
         Self { name: "topology.conf", keys: table::TOPOLOGY, is_flat: false },

@@ -546,7 +546,7 @@ pub const SWITCH: &[Key] = &[
 pub const CGROUP: &[Key] = &[
     key("CgroupMountpoint", Text).default("/sys/fs/cgroup").honoured(),
     key("CgroupSlice", Text).since(V25_11).honoured(),
-    key("CgroupJobIdPaths", Flag).default("no").since(V26_05),
+    key("CgroupJobIdPaths", Flag).default("no").since(V26_05).honoured(),
     key("ConstrainCores", Flag).default("no").honoured(),
     key("ConstrainRAMSpace", Flag).default("no").honoured(),
     key("AllowedRAMSpace", Percent).default("100").honoured(),
@@ -577,6 +577,25 @@ pub const CGROUP: &[Key] = &[
     key("MemoryLimitThreshold", Text).defunct(REMOVED),
     key("MinKmemSpace", U64).default("30").until(V23_02).defunct(REMOVED),
     key("TaskAffinity", Flag).defunct(REMOVED),
+];
+
+const PMIX_TRANSPORT: &str = "PMIx data passes through the node daemons, by TCP";
+
+/// The keys of mpi.conf.
+pub const MPI: &[Key] = &[
+    key("PMIxCliTmpDirBase", Text).honoured(),
+    key("PMIxCollFence", Text).unnecessary("a fence chooses its algorithm by its size"),
+    key("PMIxDebug", U32).default("0").honoured(),
+    key("PMIxDirectConn", Flag).default("yes").unnecessary(PMIX_TRANSPORT),
+    key("PMIxDirectConnEarly", Flag).default("no").unnecessary(PMIX_TRANSPORT),
+    key("PMIxDirectConnUCX", Flag).default("no").unnecessary(PMIX_TRANSPORT),
+    key("PMIxDirectSameArch", Flag).default("no").unnecessary(PMIX_TRANSPORT),
+    key("PMIxEnv", Text).honoured(),
+    key("PMIxFenceBarrier", Flag).default("no").unnecessary("every fence is a barrier"),
+    key("PMIxNetDevicesUCX", Text).unnecessary(PMIX_TRANSPORT),
+    key("PMIxShareServerTopology", Flag).default("no"),
+    key("PMIxTimeout", U32).default("300").honoured(),
+    key("PMIxTlsUCX", Text).unnecessary(PMIX_TRANSPORT),
 ];
 
 /// The keys of oci.conf.
@@ -670,7 +689,7 @@ mod tests {
     use crate::keys::key::Status;
     use crate::syntax::value;
 
-    fn tables() -> [&'static [Key]; 17] {
+    fn tables() -> [&'static [Key]; 18] {
         let lines = [NODE, PARTITION, DOWN_NODES, NODE_SET, POWER_ACTION, FRONTEND];
         let [node, partition, down, set, power, front] = lines;
         let others = [GRES, GRES_LINE, CGROUP, TOPOLOGY, SWITCH];
@@ -679,7 +698,7 @@ mod tests {
         let [global, node, partition, down, set, power, front, flurm, peer] = own;
         [
             global, node, partition, down, set, power, front, flurm, peer, gres, gres_line, cgroup,
-            topology, switch, OCI, BLOCK, BURST,
+            topology, switch, OCI, BLOCK, BURST, MPI,
         ]
     }
 

@@ -70,6 +70,15 @@ impl Source {
     }
 }
 
+/// Returns the names on the `Include` lines of one file, as they are written.
+pub fn includes(text: &str) -> Vec<String> {
+    let name = |line: &lines::Logical| match line.content() {
+        Content::Include(name) => Some(name.text),
+        Content::Pairs(..) => None,
+    };
+    lines::logical_lines(encoding::without_mark(text).0).iter().filter_map(name).collect()
+}
+
 /// Reads `root` and what it includes.
 pub(crate) fn read(
     table: &'static [Key],

@@ -227,6 +227,18 @@ impl<E: Env> Client<E> {
     }
 }
 
+/// Returns whether some controller reports at least this cluster version within `wait`.
+pub(crate) async fn reaches_version<E: Env>(setup: &Setup<E>, version: u8, wait: Duration) -> bool {
+    let ask = |to: Endpoint| async move {
+        let status =
+            call_as::<E, super::ControllerStatus>(setup, &to, &Request::Status, wait).await;
+        status.ok().map(|status| status.cluster_version).filter(|found| *found != 0).ok_or(())
+    };
+    let calls = controllers(&setup.conf(), None).into_iter().map(|to| Box::pin(ask(to)));
+    let first = E::Rt::timeout(wait, select_ok(calls)).await;
+    matches!(first, Ok(Ok((found, _))) if found >= version)
+}
+
 /// Like [`Client::call`], with the identity and the loaded keys of a daemon.
 pub(super) async fn call_as<E: Env, T: DeserializeOwned>(
     setup: &Setup<E>,

@@ -15,8 +15,8 @@ mod protocol;
 mod refusal;
 pub mod upgrade;
 
-pub(crate) use client::controllers;
 pub use client::{CallError, Client};
+pub(crate) use client::{controllers, reaches_version};
 pub use executable::{Build, Executable, Linked, Liveness};
 pub(crate) use executable::{check_installed, describe};
 pub use protocol::{

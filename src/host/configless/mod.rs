@@ -130,6 +130,10 @@ pub(crate) fn locate_scripts(conf: &mut Arc<Conf>, conf_path: &Path) {
     }
 }
 
+fn is_plain_name(name: &str) -> bool {
+    !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\0'])
+}
+
 /// Converts a received file; `None` if the controller does not have it. An unsafe name fails the
 /// whole fetch.
 fn file(sent: ConfigFile) -> Option<Result<File, ConfiglessError>> {
@@ -137,7 +141,7 @@ fn file(sent: ConfigFile) -> Option<Result<File, ConfiglessError>> {
         return None;
     }
     let name = sent.file_name.unwrap_or_default();
-    if name.is_empty() || name.starts_with('.') || name.contains(['/', '\0']) {
+    if !is_plain_name(&name) {
         return Some(Err(ConfiglessError::InvalidName(name.clone())));
     }
     let text = sent.file_content.unwrap_or_default();

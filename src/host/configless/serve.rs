@@ -1,17 +1,18 @@
 //! The files that a controller serves to configless clients and nodes.
 
+use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use flurm_conf::FILE_BYTES_MAX;
+use flurm_conf::{FILE_BYTES_MAX, FILES_MAX};
 use flurm_rt::{Env, Fs};
 use flurm_wire::messages::{ConfigFile, ConfigResponse};
 
 use super::ConfiglessError;
-use crate::configless::{CLIENT_FILES, CONFIG_REQUEST_SLURMD, NODE_FILES, scripts};
+use crate::configless::{CLIENT_FILES, CONFIG_REQUEST_SLURMD, NODE_FILES, is_plain_name, scripts};
 use crate::setup::Setup;
 
-/// Reads slurm.conf with its includes, the side files and, for a node, the scripts with relative names.
+/// Reads slurm.conf and the side files with their includes and, for a node, the scripts with relative names.
 ///
 /// # Errors
 /// A file for a node exists but cannot be read. Reporting it as absent would make the node delete its
@@ -28,8 +29,18 @@ pub(crate) async fn files<E: Env>(
         let name = if at == 0 { "slurm.conf" } else { path.rsplit('/').next().unwrap_or(path) };
         files.push(read(env, Path::new(path), name, for_node).await?);
     }
-    for name in CLIENT_FILES.iter().chain(NODE_FILES.iter().filter(|_| for_node)) {
-        files.push(read(env, &beside(name), name, for_node).await?);
+    let sides = CLIENT_FILES.iter().chain(NODE_FILES.iter().filter(|_| for_node));
+    let mut wanted: VecDeque<String> = sides.map(|name| (*name).to_owned()).collect();
+    while let Some(name) = wanted.pop_front().filter(|_| files.len() < 2 * FILES_MAX) {
+        if files.iter().any(|file| file.file_name.as_ref() == Some(&name)) {
+            continue;
+        }
+        let file = read(env, &beside(&name), &name, for_node).await?;
+        let included = flurm_conf::includes(file.file_content.as_deref().unwrap_or_default());
+        let included = included.iter().map(|name| name.replace("%c", &setup.cluster_name()));
+        // As in Slurm, only files of the same directory are sent.
+        wanted.extend(included.filter(|name| is_plain_name(name)));
+        files.push(file);
     }
     for name in scripts(&conf).filter(|name| for_node && !name.contains('/')) {
         files.push(ConfigFile { execute: true, ..read(env, &beside(name), name, true).await? });

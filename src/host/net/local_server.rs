@@ -57,6 +57,9 @@ struct Open(Vec<Weak<Served>>);
 impl Open {
     fn make_room(&mut self, limits: Limits, uid: Option<u32>, now: Span) -> Room {
         self.0.retain(|served| served.strong_count() > 0);
+        if self.0.len() < limits.per_user.min(limits.total) {
+            return Room::Free;
+        }
         let open: Vec<Arc<Served>> = self.0.iter().filter_map(Weak::upgrade).collect();
         let mut counts = BTreeMap::from([(uid, 0)]);
         open.iter().for_each(|served| *counts.entry(served.uid).or_default() += 1);

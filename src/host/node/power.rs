@@ -57,7 +57,7 @@ async fn run<E: Env>(daemon: NodeDaemon<E>, kind: &str, command: String, limit: 
         environment: vec![format!("SLURMD_NODENAME={node}"), format!("SLURM_NODE_NAME={node}")],
         limit,
     };
-    if let Err(text) = site_program::run(daemon.env(), program).await {
+    if let Err(text) = site_program::run_logged(daemon.env(), program).await {
         tracing::error!("{kind}: {text}");
     }
 }

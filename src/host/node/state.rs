@@ -30,6 +30,7 @@ use crate::log_control::{LogControl, LogLevels};
 use crate::node::boot::{self, Boot};
 use crate::node::job::attempts::Attempt;
 use crate::node::job::bcast_state::Broadcasts;
+use crate::node::job::cgroup_paths::CgroupPaths;
 use crate::node::job::signal_history::SignalHistory;
 use crate::node::job::steps::Interrupts;
 use crate::node::lease::Leases;
@@ -159,6 +160,7 @@ struct Inner<E: Env> {
     dynamic: Option<String>,
     /// Prolog lock of each attempt.
     prologs: Mutex<BTreeMap<(JobId, AttemptId), PrologLock<E>>>,
+    cgroup_paths: CgroupPaths<E>,
     /// Attempts with a prolog launch in progress.
     preparing: Mutex<BTreeSet<(JobId, AttemptId)>>,
     /// Serializes `Prolog` and `Epilog` under `PrologFlags=Serial`.
@@ -301,6 +303,7 @@ impl<E: Env> NodeDaemon<E> {
                 dynamic: options.dynamic,
                 prologs: Mutex::new(BTreeMap::new()),
                 preparing: Mutex::new(BTreeSet::new()),
+                cgroup_paths: CgroupPaths::default(),
                 serial_lock: AsyncMutex::new(()),
                 seen: Mutex::new(ReplayCache::default()),
                 broadcasts: Mutex::default(),
@@ -572,6 +575,10 @@ impl<E: Env> NodeDaemon<E> {
     pub(crate) fn prolog_lock(&self, job: JobId, attempt: AttemptId) -> PrologLock<E> {
         let mut prologs = self.inner.prologs.lock();
         prologs.entry((job, attempt)).or_insert_with(|| Arc::new(AsyncMutex::new(()))).clone()
+    }
+
+    pub(crate) fn cgroup_paths(&self) -> &CgroupPaths<E> {
+        &self.inner.cgroup_paths
     }
 
     /// Drops the attempt's prolog lock.

@@ -25,14 +25,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::net::local_server::{self, Limits};
 use crate::setup::Setup;
 use crate::spool::passwd::{self, JobUser};
+use crate::spool::plugins::required_namespace;
 use crate::spool::{AttemptDir, batch_container, container_name, step_container};
 use crate::stepd::io::hub::Hub;
 use crate::stepd::io::x11::Forwarded;
 use crate::stepd::socket;
 use crate::task::detach;
 
-/// Maximum concurrent connections.
-const SESSIONS_MAX: Limits = Limits { total: 256, per_user: 64 };
+/// Maximum concurrent connections of one user. nss_slurm opens one for each lookup and does not retry,
+/// so all processes of a large node must fit.
+const USER_SESSIONS_MAX: usize = 4_096;
 /// Maximum length of a name in a request, bytes.
 const NAME_MAX: u32 = 1_024;
 const SOCKET_MODE: u32 = 0o777;
@@ -40,6 +42,8 @@ const SOCKET_MODE: u32 = 0o777;
 const RUNNING: i32 = 2;
 /// `SLURM_ERROR`.
 const FAILED: i32 = -1;
+/// The type of a mount namespace (sched.h).
+const CLONE_NEWNS: i32 = 0x2_0000;
 /// Address families (socket.h).
 const AF_INET: i32 = 2;
 const AF_INET6: i32 = 10;
@@ -113,8 +117,11 @@ struct Inner<E: Env> {
     hub: Option<Hub<E>>,
     x11: Option<Forwarded>,
     path: PathBuf,
-    /// The record of the job's user.
-    passwd: PathBuf,
+
+    /// The directory of the step's attempt.
+    attempt: AttemptDir,
+    /// Serializes reads, so that many requests do not take as many threads and descriptors.
+    read_lock: <E::Rt as AsyncRuntime>::Mutex<()>,
     /// Serializes creation and removal of the socket.
     socket_lock: <E::Rt as AsyncRuntime>::Mutex<()>,
 }
@@ -133,11 +140,9 @@ pub(crate) fn start<E: Env>(
         BATCH_STEP => batch_container(&scope),
         step => step_container(&scope, step),
     };
-    // A step's directory is inside its attempt's.
-    let attempt = dir.path().parent().filter(|_| facts.step != BATCH_STEP);
-    let passwd = passwd::path(attempt.unwrap_or(dir.path()));
-    let (setup, socket_lock) = (setup.clone(), AsyncMutex::new(()));
-    let inner = Inner { setup, facts, container, hub, x11, path, passwd, socket_lock };
+    let attempt = if facts.step == BATCH_STEP { dir.clone() } else { dir.attempt_of_step() };
+    let (setup, socket_lock, read_lock) = (setup.clone(), AsyncMutex::new(()), AsyncMutex::new(()));
+    let inner = Inner { setup, facts, container, hub, x11, path, attempt, read_lock, socket_lock };
     let api = StepdApi { inner: Arc::new(inner) };
     detach::<E>(api.clone().serve());
     api
@@ -183,11 +188,15 @@ impl<E: Env> StepdApi<E> {
                 }
             }
         };
-        let error = local_server::serve(self.env(), SESSIONS_MAX, listener, answer).await;
+        // A step daemon has few other connections, so each user may take two shares.
+        let per_user = USER_SESSIONS_MAX.min(self.env().net().connections_max().saturating_mul(2));
+        let limits = Limits { total: per_user + per_user / 2, per_user };
+        let error = local_server::serve(self.env(), limits, listener, answer).await;
         tracing::warn!("could not accept on {}: {error}", self.inner.path.display());
     }
 
     async fn pids(&self) -> Vec<u32> {
+        let _guard = self.inner.read_lock.lock().await;
         match self.env().proc().container(&self.inner.container).await {
             Ok(container) => container.pids().await.unwrap_or_default(),
             Err(_) => Vec::new(),
@@ -206,7 +215,8 @@ impl<E: Env> StepdApi<E> {
     /// The job's user, with `enable_nss_slurm`. Asking the name service instead would lead back
     /// here through nss_slurm.
     async fn user(&self) -> Option<JobUser> {
-        passwd::read(self.env(), &self.inner.passwd).await
+        let _guard = self.inner.read_lock.lock().await;
+        passwd::read(self.env(), &passwd::path(self.inner.attempt.path())).await
     }
 
     async fn tasks(&self) -> Vec<RunningTask> {
@@ -321,8 +331,8 @@ impl<E: Env> Session<E> {
             }
             request_type::GETPW => self.send_user().await,
             request_type::GETGR => self.send_groups().await,
-            // Jobs have no namespaces of their own.
-            request_type::GET_NS_FD | request_type::GET_NS_FDS => self.put(&[0]).await,
+            request_type::GET_NS_FD => self.send_namespace(&[1]).await,
+            request_type::GET_NS_FDS => self.send_namespace(&[1, CLONE_NEWNS]).await,
             request_type::GETHOST => self.send_host().await,
             other => {
                 let text = format!("unsupported request type {other}");
@@ -342,6 +352,15 @@ impl<E: Env> Session<E> {
             }
         };
         self.put(&[errno]).await
+    }
+
+    /// Sends `head` and the job's mount namespace, or 0 if it has none.
+    async fn send_namespace(&mut self, head: &[i32]) -> io::Result<()> {
+        let Inner { setup, attempt, .. } = &*self.api.inner;
+        let found = required_namespace(setup.env(), &setup.conf(), attempt).await;
+        let Some(namespace) = found.map_err(io::Error::other)? else { return self.put(&[0]).await };
+        self.put(head).await?;
+        E::Net::send_descriptor(&mut self.stream, &PathBuf::from(namespace.holder())).await
     }
 
     async fn send_tasks(&mut self) -> io::Result<()> {

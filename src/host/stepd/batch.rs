@@ -166,7 +166,11 @@ async fn run_and_record<E: Env>(
 async fn run_epilog<E: Env>(setup: &Setup<E>, order: &BatchOrder, task: &Spawn) {
     let (env, conf) = (setup.env(), setup.conf());
     let programs = Programs { site: &conf.paths.task_epilog, user: None };
-    for text in task_programs::epilogs(env, programs, &order.environment, task).await {
+    let (written, failures) = task_programs::epilogs(env, programs, &order.environment, task).await;
+    if !written.is_empty() {
+        task_programs::write_last(env, &written, task).await;
+    }
+    for text in failures {
         show_error(env, &text, task).await;
     }
     if let Some(container) = &task.container {

@@ -68,7 +68,7 @@ pub(super) struct Launcher<'a, E: Env> {
     pub(super) log: StepLog<E>,
     pub(super) ends: TaskExits,
     memory: Option<MemoryBinder>,
-    user: User,
+    pub(super) user: User,
 }
 
 impl<'a, E: Env> Launcher<'a, E> {

@@ -29,7 +29,7 @@ async fn read_end<E: Env>(env: &E, dir: &AttemptDir, wait: Duration) -> Option<S
 async fn expiry<E: Env>(env: &E, dir: &AttemptDir, mut end: Span) {
     loop {
         let left = end - env.clock().monotonic();
-        E::Rt::sleep(Span(left.0 / 2).max(PAUSE_MIN).min(left).duration()).await;
+        env.sleep_through_suspend(Span(left.0 / 2).max(PAUSE_MIN).min(left)).await;
         // After a stall of this process, the record may well have a later end.
         let (now, left) = (env.clock().monotonic(), end - env.clock().monotonic());
         end =

@@ -81,10 +81,14 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         return Ok(lease::enforce(&env, &dir, (&order.environment, &container), work).await?);
     }
     let termination = Termination::default();
+    let pmix = match &step {
+        Some(order) => Box::pin(Pmix::of(&setup, order)).await,
+        None => None,
+    };
     let links = step.as_ref().map(|order| Links {
         hub: Hub::new(order),
         pmi: Pmi::of(&setup, order),
-        pmix: Pmix::of(&setup, order),
+        pmix,
         spank: Spank::new(&setup, &dir),
         termination: termination.clone(),
     });

@@ -24,14 +24,15 @@ pub(crate) async fn wait<C: Child>(child: &mut C) -> Result<ExitStatus, StepErro
 
 /// Kills the processes that remain in a container.
 pub(crate) async fn kill_remaining<E: Env>(container: &<E::Proc as Proc>::Container) {
-    for _ in 0..KILL_ROUNDS_MAX.get() {
-        match container.kill().await {
-            Ok(true) => E::Rt::sleep(KILL_INTERVAL.get()).await,
-            Ok(false) => return,
-            Err(error) => {
-                tracing::warn!("could not kill the container's processes: {error}");
-                return;
-            }
+    let killing = async {
+        while container.kill().await? {
+            E::Rt::sleep(KILL_INTERVAL.get()).await;
         }
+        std::io::Result::Ok(())
+    };
+    // By time, because a kill itself waits for a process that does not die.
+    let limit = KILL_INTERVAL.get() * KILL_ROUNDS_MAX.get();
+    if let Ok(Err(error)) = E::Rt::timeout(limit, Box::pin(killing)).await {
+        tracing::warn!("could not kill the container's processes: {error}");
     }
 }

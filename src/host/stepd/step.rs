@@ -318,7 +318,12 @@ impl<'a, E: Env> Step<'a, E> {
             let conf = setup.conf();
             let programs =
                 Programs { site: &conf.paths.task_epilog, user: order.task_epilog.as_deref() };
-            for text in task_programs::epilogs(&env, programs, &order.environment, &spawn).await {
+            let (written, failures) =
+                task_programs::epilogs(&env, programs, &order.environment, &spawn).await;
+            if !written.is_empty() {
+                stderr.write(&written).await;
+            }
+            for text in failures {
                 stderr.error(&text).await;
             }
             if has_started {
@@ -345,6 +350,9 @@ impl<'a, E: Env> Step<'a, E> {
             pmix.close();
         }
         kill_remaining::<E>(container).await;
+        if let Some(pmix) = &self.launcher.links.pmix {
+            pmix.remove_client_dir(&self.launcher.user).await;
+        }
         let pumps = self.pumps;
         let drained = async move {
             for pump in pumps {

@@ -14,12 +14,15 @@ use flurm_rt::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::captured::Captured;
 use crate::spool::epilog_container;
 use crate::stepd::directories::settle_work_dir;
 use crate::stepd::process::kill_remaining;
 
 /// Maximum captured output, bytes.
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
+/// How much of an epilog's standard error reaches the user.
+const ERRORS_BYTES_MAX: usize = 64 << 10;
 /// Timeout of `--task-epilog`.
 const USER_EPILOG_MAX: Duration = Duration::from_secs(5);
 /// Timeout for appending a message to a job's output file.
@@ -140,15 +143,16 @@ fn effect_of(output: &str, environment: &[String]) -> PrologEffect {
     PrologEffect { print, cpus: mask.and_then(mask_of), environment }
 }
 
-/// Runs a task's epilogs. Returns failure messages for the user; the task's status is unaffected.
+/// Runs a task's epilogs. Returns their standard error and failure messages for the user; the task's
+/// status is unaffected.
 /// The caller ends with [`kill_epilogs`].
 pub(crate) async fn epilogs<E: Env>(
     env: &E,
     programs: Programs<'_>,
     submitted: &[String],
     task: &Spawn,
-) -> Vec<String> {
-    let mut failures = Vec::new();
+) -> (String, Vec<String>) {
+    let (mut written, mut failures) = (String::new(), Vec::new());
     let site = Some(programs.site).filter(|path| !path.is_empty());
     let user = programs.user.filter(|path| !path.is_empty());
     // Slurm swaps the two names in its messages.
@@ -156,20 +160,27 @@ pub(crate) async fn epilogs<E: Env>(
         [("TaskEpilog", user, Some(USER_EPILOG_MAX)), ("--task-epilog", site, None)]
     {
         let Some(path) = path else { continue };
+        let mut stderr = None;
         let running = async {
             let mut spawn = helper_of(task, path, "epilog_task");
             spawn.environment.extend(limit_entries(submitted));
             spawn.container = task.container.as_deref().map(epilog_container);
             // The task may have removed its directory, or never entered it.
             settle_work_dir(env, &mut spawn).await;
-            run(env, spawn).await
+            let spawned = env.proc().spawn(Spawn { stderr: Output::Pipe, ..spawn }).await;
+            let mut child = spawned.inspect_err(|error| tracing::error!("{path}: {error}")).ok()?;
+            stderr = Some(Captured::start::<E>(&mut child, Standard::Error, ERRORS_BYTES_MAX));
+            child.wait().await.ok()
         };
         let ended = match limit {
             // After a timeout the process is left to `kill_epilogs`.
             Some(limit) => E::Rt::timeout(limit, running).await.ok(),
             None => Some(running.await),
         };
-        let status = ended.map_or(KILLED, |(status, _)| status);
+        if let Some(stderr) = stderr {
+            written.push_str(&stderr.text::<E>().await);
+        }
+        let status = ended.map_or(KILLED, |status| status.unwrap_or(ExitStatus::exited(1)));
         if status != ExitStatus(0) {
             failures.push(format!(
                 "{name} failed status={}",
@@ -177,7 +188,7 @@ pub(crate) async fn epilogs<E: Env>(
             ));
         }
     }
-    failures
+    (written, failures)
 }
 
 /// Kills what remains of the epilogs of the tasks in `container`.

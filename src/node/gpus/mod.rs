@@ -1,12 +1,14 @@
 //! GPUs as their drivers describe them (`AutoDetect` in gres.conf(5)), and samples of their use.
 
 pub mod amd;
+mod assigned;
 mod merge;
 pub mod mig;
 mod sample;
 
 use flurm_base::BitSet;
 
+pub use self::assigned::assigned;
 pub use self::merge::merge;
 pub(crate) use self::merge::merge_devices;
 pub use self::sample::{DeviceUse, GpuSample, ProcessGpuUse};

@@ -53,9 +53,7 @@ pub(super) fn of_whole_job(
     in_job: usize,
 ) -> CgroupLimits {
     let job = of_job(local, body, in_job);
-    let devices = |plugin_id| Grant::of_job(body, in_job).devices(plugin_id);
-    let part = Bounds { closed_devices: denied_files(local.cgroup, devices), ..job.clone() };
-    CgroupLimits { job, part }
+    CgroupLimits { part: job.clone(), job }
 }
 
 fn of_job(local: &LocalNode<'_>, body: &CredentialBody, in_job: usize) -> Bounds {
@@ -66,6 +64,7 @@ fn of_job(local: &LocalNode<'_>, body: &CredentialBody, in_job: usize) -> Bounds
     if rules.conf.constrain_cores {
         bounds.cpus = cpus::granted_cpus(local, body, in_job, false);
     }
+    bounds.closed_devices = denied_files(rules, |id| Grant::of_job(body, in_job).devices(id));
     bounds
 }
 

@@ -9,12 +9,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::record;
 
+pub mod relay;
+
 /// Prefix of a step's forwarding address; the job and step IDs follow.
 const ADDRESS: &str = "flurm.pmix.";
+/// The variable of [`transport_key`].
+pub const TRANSPORT_KEY: &str = "OMPI_MCA_orte_precondition_transports";
 const MESSAGE_KIND: [u8; 6] = *b"FLMPMX";
 const MESSAGE_FORMAT: u16 = 1;
-/// Maximum data of a fence, which must fit in one message to a node daemon.
-const FENCE_BYTES_MAX: usize = 48 << 20;
+/// Maximum data of a fence: 16 KiB for each of 32,768 ranks.
+pub const FENCE_BYTES_MAX: usize = 512 << 20;
 
 /// Identifies a fence by its sorted ranks (empty for all) and a sequence number for that set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,6 +45,7 @@ pub enum PeerMessage {
         /// The fence.
         fence: Fence,
         /// All contributions; `None` if they are too large.
+        #[serde(with = "flurm_base::codec::optional_bytes")]
         data: Option<Vec<u8>>,
     },
     /// Direct modex request for one task's data.
@@ -81,9 +86,20 @@ pub fn address(job: u32, step: u32) -> String {
     format!("{ADDRESS}{job}.{step}")
 }
 
-/// Parses an [`address`] into job and step IDs; `None` for any other address.
+/// Returns whether a `NAME=value` entry of the node daemon's environment reaches the PMIx server.
+pub fn is_library_variable(entry: &str) -> bool {
+    ["LD_LIBRARY_PATH=", "PMIX_", "HWLOC_"].iter().any(|start| entry.starts_with(start))
+}
+
+/// Returns the entry by which PSM2 tells the steps on an Omni-Path adapter apart.
+pub fn transport_key(job: u32, step: u32) -> String {
+    format!("{TRANSPORT_KEY}={job:08x}{step:08x}-{job:08x}{step:08x}")
+}
+
+/// Parses an [`address`] or a [`relay::address`] into job and step IDs; `None` for any other.
 pub fn addressee(address: &str) -> Option<(u32, u32)> {
-    let (job, step) = address.strip_prefix(ADDRESS)?.split_once('.')?;
+    let ids = address.strip_prefix(ADDRESS).or_else(|| address.strip_prefix(relay::ADDRESS))?;
+    let (job, step) = ids.split_once('.')?;
     Some((job.parse().ok()?, step.parse().ok()?))
 }
 
@@ -126,6 +142,8 @@ pub struct Exchange {
     /// Requesting node and its request ID for each pending lookup, by our request ID.
     lookups: BTreeMap<u64, (u32, u64)>,
     last: u64,
+    /// Results of fences with their receivers, if the caller broadcasts them itself.
+    broadcasts: Option<Vec<(Vec<u32>, PeerMessage)>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -146,13 +164,27 @@ impl Exchange {
             open: BTreeMap::new(),
             lookups: BTreeMap::new(),
             last: 0,
+            broadcasts: None,
         }
+    }
+
+    /// Keeps the result of a fence for [`Self::take_broadcasts`], instead of copying it into an
+    /// [`Action::Tell`] for each node.
+    #[must_use]
+    pub fn with_broadcasts(self) -> Self {
+        Self { broadcasts: Some(Vec::new()), ..self }
+    }
+
+    /// Returns the messages to broadcast, each with its receivers.
+    pub fn take_broadcasts(&mut self) -> Vec<(Vec<u32>, PeerMessage)> {
+        self.broadcasts.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Returns the participating nodes in index order.
     fn nodes(&self, fence: &Fence) -> Vec<u32> {
         let takes_part = |ranks: &Vec<u32>| {
-            fence.ranks.is_empty() || ranks.iter().any(|rank| fence.ranks.contains(rank))
+            fence.ranks.is_empty()
+                || ranks.iter().any(|rank| fence.ranks.binary_search(rank).is_ok())
         };
         let nodes = (0..).zip(&self.ranks).filter(|(_, ranks)| takes_part(ranks));
         nodes.map(|(node, _)| node).collect()
@@ -183,12 +215,15 @@ impl Exchange {
             return Vec::new();
         }
         let bytes: usize = pending.parts.values().map(Vec::len).sum();
-        let parts = std::mem::take(&mut pending.parts).into_values();
-        let data = (bytes <= FENCE_BYTES_MAX).then(|| parts.flatten().collect::<Vec<u8>>());
+        let parts: Vec<_> = std::mem::take(&mut pending.parts).into_values().collect();
+        let data = (bytes <= FENCE_BYTES_MAX).then(|| parts.concat());
         let others = nodes.into_iter().filter(|node| *node != self.node);
         let word = PeerMessage::Passed { fence: fence.clone(), data: data.clone() };
-        let mut actions: Vec<Action> =
-            others.map(|node| Action::Tell { node, word: word.clone() }).collect();
+        let mut actions = Vec::new();
+        match &mut self.broadcasts {
+            Some(broadcasts) => broadcasts.push((others.collect(), word)),
+            None => actions.extend(others.map(|node| Action::Tell { node, word: word.clone() })),
+        }
         actions.extend(self.passed(&fence, data));
         actions
     }

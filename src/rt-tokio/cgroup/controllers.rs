@@ -114,7 +114,6 @@ impl Layout {
             }
             Hierarchy::V1(parent) => {
                 let group = create_group(parent, name)?;
-                inherit_cpuset(parent)?;
                 // A v1 cpuset must lie within its parent's, which may be the job's by now.
                 inherit_cpuset(group.parent().unwrap_or(parent))?;
                 let written = write(&group, "cpuset.cpus", &list(cpus));
@@ -126,7 +125,13 @@ impl Layout {
     fn constrain_devices(&self, name: &str, paths: &[String]) -> io::Result<()> {
         match self.v2() {
             _ if paths.is_empty() => Ok(()),
-            Some(parent) => devices::deny(&parent.join(name), paths),
+            Some(parent) => {
+                if let Some(v1) = self.v1("devices") {
+                    // Only for tools: the filter enforces the limit.
+                    let _ = create_group(v1, name).and_then(|it| devices::deny_v1(&it, paths));
+                }
+                devices::deny(&parent.join(name), paths)
+            }
             None => {
                 devices::deny_v1(&create_group(self.require("devices")?.parent(), name)?, paths)
             }
@@ -165,15 +170,17 @@ fn swap_limit(memory: Hierarchy<'_>) -> io::Result<Option<&'static str>> {
     Err(io::Error::new(io::ErrorKind::Unsupported, text))
 }
 
-/// Copies CPUs and memory nodes from the parent. A new v1 cpuset has none and rejects processes.
-fn inherit_cpuset(group: &Path) -> io::Result<()> {
-    let parent = group.parent().unwrap_or(group);
-    for file in ["cpuset.mems", "cpuset.cpus"] {
-        if fs::read_to_string(group.join(file))?.trim().is_empty() {
-            write(group, file, fs::read_to_string(parent.join(file))?.trim())?;
-        }
-    }
-    Ok(())
+/// Copies CPUs and memory nodes from the ancestors. A new v1 cpuset has none and rejects processes.
+pub(super) fn inherit_cpuset(group: &Path) -> io::Result<()> {
+    ["cpuset.mems", "cpuset.cpus"].iter().try_for_each(|file| inherit(group, file).map(drop))
+}
+
+/// Returns the value of `file`, after copying it from the parent if it is empty.
+fn inherit(group: &Path, file: &str) -> io::Result<String> {
+    let own = fs::read_to_string(group.join(file))?;
+    let Some(parent) = group.parent().filter(|_| own.trim().is_empty()) else { return Ok(own) };
+    let value = inherit(parent, file)?;
+    write(group, file, value.trim()).map(|()| value)
 }
 
 /// Parses the `oom_kill` counter.

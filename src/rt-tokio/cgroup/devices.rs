@@ -14,6 +14,7 @@ use std::path::Path;
 /// Commands of bpf(2) (linux/bpf.h).
 const PROG_LOAD: libc::c_int = 5;
 const PROG_ATTACH: libc::c_int = 8;
+const PROG_QUERY: libc::c_int = 16;
 /// `BPF_PROG_TYPE_CGROUP_DEVICE`.
 const PROG_TYPE: u32 = 15;
 /// `BPF_CGROUP_DEVICE`.
@@ -115,6 +116,10 @@ pub(crate) fn deny(group: &Path, paths: &[String]) -> io::Result<()> {
         return Ok(());
     }
     let group = fs::File::open(group)?;
+    // Each step limits its job again, and a cgroup takes at most 64 programs.
+    if has_program(&group) {
+        return Ok(());
+    }
     load(&program(&devices)).and_then(|program| attach(&program, &group)).map_err(refused)
 }
 
@@ -178,6 +183,17 @@ fn load(program: &[Instruction]) -> io::Result<OwnedFd> {
             Ok(_) | Err(_) => Err(io::Error::last_os_error()),
         }
     }
+}
+
+/// Returns whether a filter is attached to the cgroup itself.
+fn has_program(group: &fs::File) -> bool {
+    // `union bpf_attr`: the cgroup, the attach type and, in the seventh word, the number of programs.
+    let mut query = [0_u32; 16];
+    (query[0], query[1]) = (group.as_raw_fd().cast_unsigned(), ATTACH_TYPE);
+    // SAFETY: the array lives through the call, and has room for every field that the kernel writes.
+    let rc =
+        unsafe { libc::syscall(libc::SYS_bpf, PROG_QUERY, &raw mut query, size_of_val(&query)) };
+    rc == 0 && query[6] > 0
 }
 
 fn attach(program: &OwnedFd, group: &fs::File) -> io::Result<()> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::Access;
@@ -12,7 +13,7 @@ use super::mounts::{self, Mount, Mounts};
 use super::{PARENT, TargetCgroup, enable, lists_controller, make, procs_for_writing};
 
 /// Key of the v2 hierarchy. The other keys are the names of v1 controllers.
-const UNIFIED: &str = "unified";
+pub(super) const UNIFIED: &str = "unified";
 /// The controllers that limit resources, in whichever hierarchy has them.
 const LIMITING: [&str; 2] = ["memory", "cpuset"];
 /// The v1 controllers whose work is built into v2.
@@ -46,7 +47,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    fn new(parents: BTreeMap<String, PathBuf>) -> Option<Self> {
+    pub(super) fn new(parents: BTreeMap<String, PathBuf>) -> Option<Self> {
         let tracker = parents.get(UNIFIED).or_else(|| parents.get("freezer"))?.clone();
         Some(Self { tracker, parents })
     }
@@ -139,6 +140,11 @@ impl Layout {
         Self::new(pairs.map(|(key, parent)| (key.to_owned(), parent.into())).collect())
     }
 
+    /// Returns each hierarchy's key and parent.
+    pub(super) fn parents(&self) -> impl Iterator<Item = (&str, &Path)> {
+        self.parents.iter().map(|(key, parent)| (key.as_str(), parent.as_path()))
+    }
+
     pub(crate) fn v2(&self) -> Option<&Path> {
         self.parents.get(UNIFIED).map(PathBuf::as_path)
     }
@@ -174,17 +180,22 @@ impl Layout {
     pub(crate) fn enter(&self, name: &str) -> io::Result<(Vec<OwnedFd>, Option<TargetCgroup>)> {
         let v1 = self.parents.iter().filter(|(key, _)| *key != UNIFIED);
         // A container has a memory, cpuset or devices cgroup only if that resource is limited.
-        let v1 = v1.filter(|(_, parent)| **parent == self.tracker || parent.join(name).exists());
-        let lists = v1.map(|(_, parent)| procs_for_writing(&parent.join(name)));
+        // Without one, it joins its job's if that has others: a task epilog must not escape the limit.
+        let has_children = |job: &PathBuf| job.metadata().is_ok_and(|found| found.nlink() > 2);
+        let group = |(_, parent): (_, &PathBuf)| {
+            let own = Some(parent.join(name)).filter(|it| *parent == self.tracker || it.exists());
+            own.or_else(|| outer(name).map(|job| parent.join(job)).filter(has_children))
+        };
+        let lists = v1.filter_map(group).map(|group| procs_for_writing(&group));
         let home = self.v2().map(|parent| TargetCgroup::open(&parent.join(name)));
         Ok((lists.collect::<io::Result<_>>()?, home.transpose()?))
     }
 
-    /// Removes an empty container, and its job's cgroups along with their last child.
-    pub(crate) fn remove(&self, name: &str) -> io::Result<()> {
+    /// Removes an empty container. With `with_outer`, its job's cgroups go along with their last child.
+    pub(crate) fn remove(&self, name: &str, with_outer: bool) -> io::Result<()> {
         super::remove(&self.tracker.join(name))?;
         for parent in self.parents.values() {
-            for name in [Some(name), outer(name)].into_iter().flatten() {
+            for name in [name].into_iter().chain(outer(name).filter(|_| with_outer)) {
                 let _ = fs::remove_dir(parent.join(name));
             }
         }

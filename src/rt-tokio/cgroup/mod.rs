@@ -9,10 +9,12 @@ mod layout;
 mod mounts;
 mod placement;
 mod scope;
+mod slurm_paths;
 
 use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -21,6 +23,7 @@ use flurm_rt::Usage;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::placement::Placement;
 pub use self::placement::{CgroupSettings, Constraints};
+pub(crate) use self::slurm_paths::{CLAIMS, Claim};
 use crate::{procfs, wait};
 
 /// Name of the parent cgroup of all containers.
@@ -36,11 +39,23 @@ const EVACUATE_PASSES: u32 = 100;
 /// Maximum depth of descendant cgroups that is scanned.
 const DEPTH_MAX: usize = 32;
 
+/// Creates a cgroup that does not exist. Whatever the umask, jobs and monitoring tools can read it.
+fn make_new(group: &Path) -> io::Result<()> {
+    fs::create_dir(group)?;
+    fs::set_permissions(group, fs::Permissions::from_mode(0o755))
+}
+
 fn make(group: &Path) -> io::Result<()> {
-    match fs::create_dir(group) {
+    match make_new(group) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         result => result,
     }
+}
+
+/// Like [`make`], with its ancestors.
+fn make_all(group: &Path) -> io::Result<()> {
+    let missing: Vec<_> = group.ancestors().take_while(|dir| !dir.is_dir()).collect();
+    missing.into_iter().rev().try_for_each(make)
 }
 
 /// Writes to an interface file. The error names the file.
@@ -210,7 +225,8 @@ fn wait_until_empty(group: &Path, each: impl Fn(&Path) -> io::Result<()>) -> io:
 /// a v1 host without cpuacct.
 pub(crate) fn usage(layout: &Layout, name: &str) -> io::Result<Usage> {
     let group = layout.tracker.join(name);
-    let cpuacct = layout.v1("cpuacct").map(|parent| parent.join(name).join("cpuacct.stat"));
+    let cpuacct = layout.v1("cpuacct").filter(|_| layout.v2().is_none());
+    let cpuacct = cpuacct.map(|parent| parent.join(name).join("cpuacct.stat"));
     let text = match fs::read_to_string(cpuacct.unwrap_or_else(|| group.join("cpu.stat"))) {
         Err(error) if removed(&error) => String::new(),
         text => text?,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::layout::{self, Layout};
 use super::mounts::Mounts;
 use super::scope::{self, Scope};
+use super::slurm_paths::SlurmPaths;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SetupError {
@@ -69,6 +70,8 @@ pub(crate) struct Placement {
     /// Below the roots, where jobs of an earlier version may still run.
     earlier: Option<Arc<Layout>>,
     scope: Option<Scope>,
+    /// Only a node daemon that runs as root has them.
+    pub(crate) slurm_paths: Option<SlurmPaths>,
     /// The value of [`VARIABLE`]. Only the node daemon has one.
     exported: Option<String>,
 }
@@ -92,17 +95,24 @@ impl Placement {
 
     /// Sets up the node daemon's cgroups.
     pub(crate) fn configure(settings: &CgroupSettings) -> Result<Self, SetupError> {
-        let (current, scope) = match settings.plugin.as_str() {
-            "disabled" => (None, None),
-            _ => create(&mounts_of(settings)?, settings)?,
-        };
+        let mounts = (settings.plugin != "disabled").then(|| mounts_of(settings)).transpose()?;
+        let created = mounts.as_ref().map(|mounts| create(mounts, settings)).transpose()?;
+        let (current, scope) = created.unwrap_or_default();
         let is_other =
             |earlier: &Layout| current.as_ref().is_none_or(|own| own.v2() != earlier.v2());
         let earlier = Layout::left_at_root(&Mounts::read()).filter(is_other);
         let encoded = [(&current, CURRENT), (&earlier, EARLIER)].into_iter();
         let encoded = encoded.filter_map(|(layout, prefix)| Some(layout.as_ref()?.encode(prefix)));
         let exported = Some(encoded.collect());
-        Ok(Self { current: current.map(Arc::new), earlier: earlier.map(Arc::new), scope, exported })
+        let (current, earlier) = (current.map(Arc::new), earlier.map(Arc::new));
+        let usable = current.clone().zip(mounts).filter(|_| rustix::process::geteuid().is_root());
+        let slurm_paths = usable.map(|(own, mounts)| SlurmPaths {
+            own,
+            mounts: Arc::new(mounts),
+            settings: settings.clone(),
+            has_systemd: scope.is_some(),
+        });
+        Ok(Self { current, earlier, scope, slurm_paths, exported })
     }
 
     /// Returns the layout of a container. A job stays where it started, so that its later steps
@@ -115,6 +125,12 @@ impl Placement {
                     && self.current.as_ref().is_some_and(|current| !has(current, name)))
         };
         self.earlier.as_ref().filter(is_earlier).or(self.current.as_ref())
+    }
+
+    /// Returns the claim of a container's job on Slurm's paths.
+    pub(crate) fn claim_of(&self, name: &str) -> io::Result<Option<super::Claim>> {
+        let mut claims = self.current.iter().chain(&self.earlier);
+        claims.find_map(|own| super::Claim::of(own, name).transpose()).transpose()
     }
 
     /// Returns whether an earlier version may have tracked the container by process tree, as it did

@@ -36,7 +36,7 @@ pub(crate) struct Scope {
 impl Scope {
     /// Finds or starts the scope.
     pub(crate) fn start(mounts: &Mounts, settings: &CgroupSettings) -> io::Result<Self> {
-        let cgroup = find_or_start(settings.slice.as_deref())?;
+        let cgroup = find_or_start(UNIT, settings.slice.as_deref())?;
         Ok(Self { cgroup, mounts: mounts.clone(), settings: settings.clone() })
     }
 
@@ -65,7 +65,7 @@ impl Scope {
             return Ok(());
         }
         tracing::warn!("{UNIT} was stopped; starting it again");
-        find_or_start(self.settings.slice.as_deref())?;
+        find_or_start(UNIT, self.settings.slice.as_deref())?;
         self.prepare().map(drop)
     }
 
@@ -82,26 +82,26 @@ impl Scope {
     }
 }
 
-/// Returns the cgroup of the scope, after starting it if necessary.
-fn find_or_start(slice: Option<&str>) -> io::Result<PathBuf> {
-    if let Some(cgroup) = find()? {
+/// Returns the cgroup of a scope, after starting it if necessary.
+pub(super) fn find_or_start(unit: &str, slice: Option<&str>) -> io::Result<PathBuf> {
+    if let Some(cgroup) = find(unit)? {
         return Ok(cgroup);
     }
     let mut command = Command::new("systemd-run");
-    command.args(["--scope", "--quiet", "--collect", "--unit", UNIT]);
+    command.args(["--scope", "--quiet", "--collect", "--unit", unit]);
     command.args(["--slice", slice.unwrap_or("system.slice")]);
     command.args(["--description", "FLURM jobs and step daemons"]);
     command.args(["--property", "Delegate=yes", "--property", "TasksMax=infinity"]);
     let started = run(command.args(["/bin/sh", "-c", KEEPER]));
     // Another node daemon may have been faster.
-    match find()? {
+    match find(unit)? {
         Some(cgroup) => Ok(cgroup),
-        None => started.and(Err(io::Error::other(format!("{UNIT} stopped at once")))),
+        None => started.and(Err(io::Error::other(format!("{unit} stopped at once")))),
     }
 }
 
-fn find() -> io::Result<Option<PathBuf>> {
-    let show = ["show", "--property", "ControlGroup", "--value", UNIT];
+fn find(unit: &str) -> io::Result<Option<PathBuf>> {
+    let show = ["show", "--property", "ControlGroup", "--value", unit];
     let cgroup = run(Command::new("systemctl").args(show))?;
     Ok((!cgroup.is_empty()).then(|| cgroup.into()))
 }

@@ -5,12 +5,17 @@
 #![expect(unsafe_code, reason = "FFI to libpmix")]
 
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
+use std::path::PathBuf;
 
 use super::PmixError;
 use crate::library::SharedLibrary;
 
 /// Soname of the supported library.
-const FILE: &CStr = c"libpmix.so.2";
+const FILE: &str = "libpmix.so.2";
+/// Where the clouds' images, DeepOps and OpenHPC install it, outside the loader's path. Each may have
+/// a subdirectory for each version.
+const PREFIXES: [&str; 4] =
+    ["/opt/pmix", "/opt/deepops/pmix", "/opt/ohpc/admin/pmix", "/usr/local"];
 /// Version prefixes that these layouts match.
 const MAJORS: [&str; 3] = ["4.", "5.", "6."];
 
@@ -206,20 +211,58 @@ pub(crate) struct Library {
     pub(crate) compress_ranks: unsafe extern "C" fn(*const c_char, *mut *mut c_char) -> c_int,
 }
 
+/// Returns the file and version of the first supported library: the loader's, or one in [`PREFIXES`].
+pub(super) fn find() -> Result<(CString, String), PmixError> {
+    let mut error = match probe(FILE) {
+        Ok(found) => return Ok(found),
+        Err(error) => error,
+    };
+    for file in PREFIXES.iter().flat_map(|prefix| installed_in(prefix)) {
+        match probe(&file.to_string_lossy()) {
+            Ok(found) => return Ok(found),
+            Err(other) => error = other,
+        }
+    }
+    Err(error)
+}
+
+/// Returns the libraries in a prefix and in its subdirectories, those in descending order.
+fn installed_in(prefix: &str) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(prefix).into_iter().flatten().flatten();
+    let mut dirs: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    dirs.sort_unstable();
+    dirs.push(prefix.into());
+    let files =
+        dirs.iter().rev().flat_map(|dir| ["lib", "lib64"].map(|it| dir.join(it).join(FILE)));
+    files.filter(|file| file.is_file()).collect()
+}
+
+/// Reads a library's version. It does not stay loaded, because its symbols would hide another's.
+fn probe(file: &str) -> Result<(CString, String), PmixError> {
+    let file = CString::new(file)?;
+    let library = SharedLibrary::open(&file, libc::RTLD_LAZY | libc::RTLD_LOCAL)?;
+    // SAFETY: the function has this signature in all releases, and its result is copied.
+    let version = unsafe {
+        let version =
+            library.function::<unsafe extern "C" fn() -> *const c_char>(c"PMIx_Get_version");
+        let version = version.map(|call| CStr::from_ptr(call()).to_string_lossy().into_owned());
+        library.close();
+        version?
+    };
+    let number = version.split(' ').find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
+    match number.is_some_and(|number| MAJORS.iter().any(|major| number.starts_with(major))) {
+        true => Ok((file, version)),
+        false => Err(PmixError::Version(version)),
+    }
+}
+
 impl Library {
     /// Loads the library. It is never unloaded, because its threads keep running.
     pub(crate) fn open() -> Result<Self, PmixError> {
         // `RTLD_GLOBAL`: the library's plugins resolve its symbols.
-        let library = SharedLibrary::open(FILE, libc::RTLD_LAZY | libc::RTLD_GLOBAL)?;
-        // SAFETY: `PMIx_Get_version` has this signature in all releases, the others in the releases
-        // checked below.
+        let library = SharedLibrary::open(&find()?.0, libc::RTLD_LAZY | libc::RTLD_GLOBAL)?;
+        // SAFETY: these are the signatures in the releases that `find` accepts.
         unsafe {
-            let version: unsafe extern "C" fn() -> *const c_char =
-                library.function(c"PMIx_Get_version")?;
-            let version = CStr::from_ptr(version()).to_string_lossy().into_owned();
-            if !version.split(' ').any(|word| MAJORS.iter().any(|major| word.starts_with(major))) {
-                return Err(PmixError::Version(version));
-            }
             Ok(Self {
                 server_init: library.function(c"PMIx_server_init")?,
                 register_job: library.function(c"PMIx_server_register_nspace")?,

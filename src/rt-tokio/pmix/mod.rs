@@ -9,6 +9,7 @@ mod abi;
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString, c_char, c_int, c_void};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::DirBuilderExt;
 use std::ptr;
 use std::sync::{MutexGuard, OnceLock};
 
@@ -31,6 +32,8 @@ pub(crate) enum PmixError {
     Call(&'static str, c_int),
     #[error(transparent)]
     Nul(#[from] std::ffi::NulError),
+    #[error("PMIxCliTmpDirBase: could not create {0}: {1}")]
+    ClientDir(String, #[source] std::io::Error),
     #[error("{0} out of range")]
     Range(&'static str),
 }
@@ -82,6 +85,15 @@ impl CallbackState {
             Err(_) => ERROR,
         }
     }
+}
+
+/// Returns the version and the file of the library that a server in this process would use.
+///
+/// # Errors
+/// There is none, or it is too old.
+pub fn pmix_version() -> std::io::Result<String> {
+    let (file, version) = abi::find().map_err(std::io::Error::other)?;
+    Ok(format!("{version} ({})", file.to_string_lossy()))
 }
 
 /// An OpenPMIx server. A process can have only one.
@@ -223,7 +235,15 @@ impl OpenPmix {
         };
         let names: Vec<&str> = job.nodes.iter().map(|(name, _)| name.as_str()).collect();
         let ranks: Vec<String> = job.nodes.iter().map(|(_, ranks)| listed(ranks)).collect();
-        let dir = job.folder.to_string_lossy();
+        #[expect(clippy::disallowed_methods, reason = "the runtime's own variable")]
+        let own_dir = std::env::var(PmixJob::CLIENT_DIR).ok();
+        if let Some(dir) = &own_dir {
+            // It must be new: another user may have created it.
+            let _ = std::fs::remove_dir_all(dir);
+            let made = std::fs::DirBuilder::new().mode(0o700).create(dir);
+            made.map_err(|source| PmixError::ClientDir(dir.clone(), source))?;
+        }
+        let dir = own_dir.unwrap_or_else(|| job.folder.to_string_lossy().into_owned());
         let number = |key, value| Info::new(key, InfoValue::Number(value));
         let mut about = vec![
             Info::new("pmix.jobid", InfoValue::Text(self.job.clone())),

@@ -207,7 +207,7 @@ fn v1_alone_tracks_and_limits_a_job_across_a_restart() {
     let stray = Path::new("/proc").join(first_text(&cluster.work().join("stray")).trim());
     let cgroups = fs::read_to_string(stray.join("cgroup")).expect("the daemonized process");
     let in_job =
-        |key: &str| cgroups.lines().any(|line| line.contains(key) && line.contains("_job"));
+        |key: &str| cgroups.lines().any(|line| line.contains(key) && line.contains("/job_"));
     assert!(in_job(":freezer:") && !in_job("0::"), "{cgroups}");
 
     cluster.stop("n1");

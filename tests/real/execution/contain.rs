@@ -29,7 +29,7 @@ time.sleep(1000)
 const MODULE: &str = "/lib/security/pam_slurm_adopt.so";
 
 /// Simulates an SSH login to `n1`.
-fn log_in(cluster: &Cluster, user: &str) -> (Child, String) {
+pub(super) fn log_in(cluster: &Cluster, user: &str) -> (Child, String) {
     let dir = cluster.folder.join("pam");
     fs::create_dir_all(&dir).unwrap();
     let options = "service=* nodename=n1 action_generic_failure=deny action_adopt_failure=deny";

@@ -11,6 +11,7 @@ pub(crate) mod interactive;
 mod lost_replies;
 pub(crate) mod mpi;
 mod node_settings;
+mod node_tools;
 mod oom_scores;
 mod private_dirs;
 mod program_environments;

@@ -199,6 +199,51 @@ fn pmix_spans_a_dynamic_node_and_has_its_directory_in_the_spool() {
     });
 }
 
+/// Each rank publishes 3 MB, and prints whether it has the last byte of the next rank's after a fence.
+const FENCE: &str = r#"
+#include <pmix.h>
+#include <stdio.h>
+int main(void)
+{
+    static char bytes[3000000];
+    pmix_value_t own = {PMIX_BYTE_OBJECT, .data.bo = {bytes, sizeof bytes}}, *next;
+    pmix_proc_t process;
+    pmix_info_t flag;
+    bool yes = true;
+    PMIx_Init(&process, NULL, 0);
+    for (size_t i = 0; i < sizeof bytes; i++)
+        bytes[i] = random() + process.rank;
+    PMIx_Put(PMIX_GLOBAL, "data", &own);
+    PMIx_Commit();
+    PMIX_INFO_LOAD(&flag, PMIX_COLLECT_DATA, &yes, PMIX_BOOL);
+    int status = PMIx_Fence(NULL, 0, &flag, 1);
+    char last = bytes[sizeof bytes - 1] - process.rank;
+    process.rank = (process.rank + 1) % 6;
+    PMIX_INFO_LOAD(&flag, PMIX_IMMEDIATE, &yes, PMIX_BOOL);
+    status = status ? status : PMIx_Get(&process, "data", &flag, 1, &next);
+    printf("%d %d ", status, !status && next->data.bo.bytes[sizeof bytes - 1] == (char)(last + process.rank));
+    printf("%s %s\n", getenv("PMIX_GDS_MODULE"), getenv("OMPI_MCA_orte_precondition_transports"));
+    return PMIx_Finalize(NULL, 0);
+}
+"#;
+
+/// With six nodes, one gets the result from a node other than the first.
+#[test]
+fn a_large_fence_is_relayed_under_the_daemons_settings() {
+    if against_slurm() {
+        return flurm_tests::skip("22.05 sets no transport key");
+    }
+    let cluster = Cluster::prepared(&ClusterSpec::small().nodes(6), |dir| {
+        std::fs::write(dir.join("daemons.env"), "PMIX_MCA_gds=hash\n").unwrap();
+    });
+    let flags = Command::new("pkg-config").args(["--cflags", "--libs", "pmix"]).output().unwrap();
+    let flags = String::from_utf8(flags.stdout).unwrap();
+    build(&cluster, "cc", FENCE, "fence", &flags.split_whitespace().collect::<Vec<_>>());
+    let client = alice(&cluster).release(Release::V22_05);
+    let ran = client.run("srun", &["--mpi=pmix", "-N6", "./fence"]).ok();
+    assert_eq!(ran, "0 1 hash 0000000100000000-0000000100000000\n".repeat(6));
+}
+
 /// srun 22.05 starts its PMIx abort agent once per component, and in an ordinary job also its PMI2
 /// agent. It then hangs, so only PMI2 in a hetjob is run.
 #[test]

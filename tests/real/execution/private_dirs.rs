@@ -64,6 +64,14 @@ fn steps_and_broadcasts_share_the_directories_across_a_daemon_restart() {
     );
     let id = client.sbatch(&["-N2", "-o", "out"], &script);
     first_text(&cluster.work().join("begun"));
+    let (mut login, output) = super::contain::log_in(&cluster, crate::ALICE);
+    assert_eq!(output, "let in");
+    let pid = fs::read_to_string(format!("/proc/{0}/task/{0}/children", login.id())).unwrap();
+    let seen = format!("/proc/{}/root{}/scratch/script", pid.trim(), cluster.work().display());
+    assert!(Path::new(&seen).exists(), "an adopted login has the job's directories");
+    flurm_tests::process::signal(login.id(), "TERM");
+    login.wait().unwrap();
+
     assert_eq!(client.run("srun", &["ls", "scratch"]).ok(), "seed\n");
     assert_eq!(fs::read_dir(cluster.work().join("scratch")).unwrap().count(), 0);
     cluster.kill("n1");

@@ -335,6 +335,9 @@ fn unkillable_step_drains_the_node_and_runs_the_program() {
     let old = format!("SLURM_JOBID={id}");
     let step = "4294967291";
     let steps = [format!("SLURM_STEPID={step}"), format!("SLURM_STEP_ID={step}")];
+    let (sluid, reported): (Vec<_>, Vec<_>) =
+        reported.into_iter().partition(|entry| entry.starts_with("SLURM_JOB_SLUID=s"));
+    assert_eq!(sluid.len(), usize::from(!against_slurm()), "22.05 has no SLUID");
     assert_eq!(reported, [&old, &job, &steps[0], &steps[1]].map(String::as_str));
     eventually("the node is drained", || {
         let node = cluster.client().node("n1");

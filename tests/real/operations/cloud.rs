@@ -58,8 +58,14 @@ fn configless_nodes_get_changed_files_and_scripts() {
     }
     let shape = ClusterSpec::small().nodes(1).line("SlurmctldParameters=enable_configless");
     let cluster = Cluster::start(&shape);
-    let server = format!("127.0.0.1:{}", setting(&cluster, "SlurmctldPort="));
+    let server = format!("127.0.0.1:{}-65535", setting(&cluster, "SlurmctldPort="));
     let authinfo = format!("socket={}", munge::socket(&cluster.folder.join("munge")).display());
+    // flurmd does not start without the files that cgroup.conf includes.
+    for (name, text) in
+        [("cgroup.conf", "Include a.conf"), ("a.conf", "Include b.conf"), ("b.conf", "")]
+    {
+        fs::write(cluster.folder.join(name), text).unwrap();
+    }
     cluster.stop("n1");
     cluster.start_with("n1", &["--conf-server", &server, "--authinfo", &authinfo]);
     let client = alice(&cluster);

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use flurm_conf::key::Key;
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, DbdConf, Detect, Diagnostic, GresConf, Loader, NodeConf, OciConf,
-    SLURMDBD_KEYS, Severity, Topologies, associations, table,
+    BurstConf, CgroupConf, Conf, DbdConf, Detect, Diagnostic, GresConf, Loader, MpiConf, NodeConf,
+    OciConf, SLURMDBD_KEYS, Severity, Topologies, associations, table,
 };
 use flurm_node::launch::NodeGres;
 
@@ -175,7 +175,9 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
     },
     SideFile::unread("acct_gather.conf"),
     SideFile::unread("helpers.conf"),
-    SideFile::unread("mpi.conf"),
+    SideFile::optional("mpi.conf", Some(table::MPI), |site, path| {
+        all(MpiConf::parse(site.load, path), |conf| conf.warnings)
+    }),
     SideFile::optional("resources.yaml", None, |_, path| {
         vec![about(path, Severity::Warning, "is not enforced")]
     }),

@@ -12,20 +12,20 @@ use flurm_node::batch::{BatchEnd, BatchOrder};
 use flurm_node::launch::{SpankOrder, is_unallocated};
 use flurm_node::ledger::{Pause, Phase};
 use flurm_node::termination::{self, signals};
-use flurm_rt::{
-    Addr, AsyncRuntime, Clock, Container, Env, ForkServer, Fs, Handed, Net, Output, Proc, Spawn,
-};
+use flurm_rt::{Addr, AsyncRuntime, Clock, Container, Env, Fs, Net, Proc};
 use flurm_wire::messages::EpilogComplete;
 use flurm_wire::{EXTERN_STEP, Errno, JobRef, Message, NO_VAL, StepId};
 use tokio::io::AsyncReadExt;
 
 use super::error::PrepareError;
-use crate::auth::keyring::KeyFiles;
+
 use crate::log_target::ATTEMPT;
 use crate::node::error::NodeError;
 use crate::node::job::trace::OpenSpan;
-use crate::node::job::{namespace, prolog, resume, steps, unallocated, unkillable};
-use crate::node::resources::energy;
+use crate::node::job::{
+    cgroup_paths, namespace, prolog, resume, stepd_process, steps, unallocated, unkillable,
+};
+
 use crate::node::state::NodeDaemon;
 use crate::node::trial::{failure, slurmctld};
 use crate::node::{lease, spank};
@@ -108,45 +108,15 @@ pub(crate) async fn start<E: Env>(
     order: &BatchOrder,
 ) -> Result<(), PrepareError> {
     let attempt = daemon.attempt(order.job, order.attempt);
-    if let Err(error) = spawn_stepd(daemon, &attempt.dir(), &order.holds, None).await {
+    if let Err(error) =
+        stepd_process::spawn(&attempt, (flurm_wire::BATCH_STEP, order.uid), &order.holds, None)
+            .await
+    {
         flurm_base::sometimes!("a node could not make a step daemon");
         return Err(error);
     }
     detach::<E>(watch(attempt, true));
     Ok(())
-}
-
-/// Spawns a step daemon for the launch record in `dir`. `handed` is an already open I/O
-/// connection to srun.
-///
-/// # Errors
-/// The step daemon could not be spawned.
-pub(crate) async fn spawn_stepd<E: Env>(
-    daemon: &NodeDaemon<E>,
-    dir: &AttemptDir,
-    limits: &flurm_base::CgroupLimits,
-    handed: Option<Handed>,
-) -> Result<(), PrepareError> {
-    energy::mark(daemon, dir, &limits.part.closed_devices).await;
-    let program = daemon.stepd().clone();
-    let conf = daemon.setup().conf_path().to_string_lossy().into_owned();
-    let of_node = ["-f".into(), conf, "-N".into(), daemon.conf().name.clone()];
-    let text = |path: &Path| path.to_string_lossy().into_owned();
-    let own = ["flurmstepd".into(), "--folder".into(), text(dir.path())];
-    let own = own.into_iter().chain(["--spool".into(), text(dir.durable())]);
-    let argv = ["flurm-nursery".to_owned()].into_iter().chain(of_node.clone());
-    let argv = argv.chain(["--nursery".into()]).collect();
-    let spawn = Spawn {
-        environment: daemon_environment(&daemon.keys()),
-        stdout: Output::Inherit,
-        stderr: Output::Inherit,
-        detached: true,
-        handed,
-        nursery: Some(ForkServer { argv, edition: daemon.edition() }),
-        ..Spawn::new(program, own.chain(of_node).collect())
-    };
-    let started = daemon.env().proc().spawn(spawn).await;
-    started.map(|_| ()).map_err(PrepareError::SpawnStepd)
 }
 
 /// A batch script or step of an attempt. Each has its own step daemon.
@@ -248,20 +218,6 @@ impl<E: Env> Attempt<E> {
     }
 }
 
-/// Returns a step daemon's environment, which points it at the node daemon's keys.
-fn daemon_environment(keys: &KeyFiles) -> Vec<String> {
-    let mut environment = vec![
-        spank::PATH.into(),
-        // With so few threads, per-thread arenas only waste memory.
-        "MALLOC_ARENA_MAX=1".into(),
-    ];
-    for (name, path) in [(KeyFiles::KEY_VARIABLE, &keys.key), (KeyFiles::JWKS_VARIABLE, &keys.jwks)]
-    {
-        environment.extend(path.as_ref().map(|path| format!("{name}={}", path.display())));
-    }
-    environment
-}
-
 /// Resumes monitoring the attempts that earlier runs of this daemon started.
 pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NodeError> {
     let (fs, spool) = (daemon.env().fs(), daemon.spool());
@@ -283,6 +239,7 @@ pub(crate) async fn recover<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), NodeEr
         flurm_base::sometimes!("a node daemon found an attempt of an earlier run");
         tracing::info!(target: ATTEMPT, job = job.0, "found attempt {attempt} of an earlier run");
         let attempt = daemon.attempt(job, attempt);
+        cgroup_paths::settle(&attempt);
         let parts = attempt.parts().await;
         if parts.is_empty() && is_unallocated(job) {
             unallocated::forget(&attempt).await;
@@ -755,6 +712,7 @@ fn planted_once() -> bool {
 }
 
 pub(super) async fn remove_dirs<E: Env>(attempt: &Attempt<E>) {
+    cgroup_paths::release(attempt).await;
     let dir = attempt.dir();
     for part in [dir.path(), dir.durable()] {
         if let Err(error) = attempt.daemon.env().fs().remove_tree(part).await

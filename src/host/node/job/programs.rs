@@ -6,10 +6,13 @@ use flurm_base::{JobId, Span};
 use flurm_model::prolog_flags;
 use flurm_node::programs::{JobFacts, ScriptContext, Site, is_pattern, matches};
 use flurm_node::step::StepOrder;
-use flurm_rt::{AsyncRuntime, Child, Container, Env, Fs, Mutex as AsyncMutex, Proc, Spawn};
+use flurm_rt::{
+    AsyncRuntime, Child, Container, Env, Fs, Mutex as AsyncMutex, Output, Proc, Spawn, Standard,
+};
 use flurm_wire::EXTERN_STEP;
 
 use super::error::PrepareError;
+use crate::captured::{Captured, LOGGED_BYTES_MAX};
 use crate::log_target::NODE_PROGRAM;
 use crate::node::job::attempts::{self, Attempt};
 use crate::node::job::trace::OpenSpan;
@@ -192,10 +195,20 @@ async fn run_at<E: Env>(
     let spawn = Spawn {
         environment,
         container: Some(name.to_owned()),
+        work_dir: proc.work_dir(),
+        stdout: Output::Pipe,
+        stderr: Output::SameAsStdout,
         ..Spawn::new(program, argv.clone())
     };
     let status = match proc.spawn(spawn).await {
-        Ok(child) => wait_status::<E>(child, &container, program, job, limit).await,
+        Ok(mut child) => {
+            let output = Captured::start::<E>(&mut child, Standard::Output, LOGGED_BYTES_MAX);
+            let status = wait_status::<E>(child, &container, program, job, limit).await;
+            if status != 0 {
+                output.log::<E>(&format!("{program} for job {job}")).await;
+            }
+            status
+        }
         Err(error) => {
             tracing::error!(target: NODE_PROGRAM, job = job.0, "{program}: {error}");
             STATUS_FAILED

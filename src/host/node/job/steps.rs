@@ -289,8 +289,13 @@ async fn start<E: Env>(attempt: &Attempt<E>, orders: Orders<'_>) -> Errno {
         return Errno::ESLURMD_CREDENTIAL_REVOKED;
     }
     tracing::info!(job = job.0, "launching step {} for uid {}", order.step, order.uid);
-    if let Err(error) =
-        attempts::spawn_stepd(daemon, dir, &order.holds, connecting.await.unwrap_or(None)).await
+    if let Err(error) = super::stepd_process::spawn(
+        attempt,
+        (order.step, order.uid),
+        &order.holds,
+        connecting.await.unwrap_or(None),
+    )
+    .await
     {
         tracing::error!(job = job.0, "{error}");
         remove(daemon, dir).await;

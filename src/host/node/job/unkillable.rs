@@ -22,7 +22,9 @@ pub(crate) async fn drain_node<E: Env>(attempt: Attempt<E>, step: Option<u32>) {
         let step = step.unwrap_or(BATCH_STEP);
         let named = [("SLURM_JOBID", job.0), ("SLURM_JOB_ID", job.0)];
         let named = named.into_iter().chain([("SLURM_STEPID", step), ("SLURM_STEP_ID", step)]);
-        let environment = named.map(|(name, value)| format!("{name}={value}")).collect();
+        let sluid = format!("SLURM_JOB_SLUID={}", flurm_wire::token::sluid_text(attempt.id.0));
+        let environment =
+            named.map(|(name, value)| format!("{name}={value}")).chain([sluid]).collect();
         let kind = format!("unkillable{step}");
         let (argv, limit) = (vec![program.clone()], Some(PROGRAM_TIME_MAX));
         let status =

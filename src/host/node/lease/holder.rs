@@ -117,7 +117,7 @@ async fn enforce<E: Env>(daemon: &NodeDaemon<E>, key: Key, terms: &LeaseTerms) {
     let is_enforced =
         || is_live(daemon, key) && with(daemon, key, |it, _| it.is_enforced) == Some(true);
     while let Some(left) = remaining(daemon, key).filter(|_| is_enforced()) {
-        E::Rt::sleep(left.min(terms.renewal_interval()).duration()).await;
+        daemon.env().sleep_through_suspend(left.min(terms.renewal_interval())).await;
     }
     if !is_enforced() {
         return;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use flurm_conf::{Conf, Detect};
-use flurm_node::gpus::{self, GPUS_MAX, GpuDevice, amd};
+use flurm_node::gpus::{self, GPUS_MAX, Gpu, GpuDevice, amd};
 use flurm_node::machine;
 use flurm_rt::SpawnError;
 use flurm_rt::{AsyncRuntime, Child, Env, Fs, Output, Proc, Spawn, Standard};
@@ -114,11 +114,20 @@ async fn nvidia<E: Env>(env: &E, root: &Path) -> Vec<GpuDevice> {
 
 async fn amd<E: Env>(env: &E, root: &Path) -> Vec<GpuDevice> {
     let dir = root.join("sys/class/drm");
-    let mut found = Vec::new();
+    let mut found: Vec<GpuDevice> = Vec::new();
     let all = names(env, &dir).await;
+    let compute_nodes = amd_compute_nodes(env, root).await;
     for render in all.iter().filter(|name| name.starts_with("renderD")) {
         let device = dir.join(render).join("device");
         let vendor = text(env, device.join("vendor")).await;
+        // Further partitions of a card follow it, as platform devices without attributes.
+        if vendor.is_empty()
+            && compute_nodes.contains(render)
+            && let Some(GpuDevice { gpu: card, .. }) = found.last()
+        {
+            found.push(Gpu { file: format!("/dev/dri/{render}"), ..card.clone() }.into());
+            continue;
+        }
         let mut product = text(env, device.join("product_name")).await;
         if product.trim().is_empty() {
             product = amd_name(env, root, &text(env, device.join("device")).await).await;
@@ -129,6 +138,17 @@ async fn amd<E: Env>(env: &E, root: &Path) -> Vec<GpuDevice> {
         let id = text(env, device.join("unique_id")).await;
         gpu.uuid = (!id.trim().is_empty()).then(|| format!("GPU-{}", id.trim()));
         found.push(gpu);
+    }
+    found
+}
+
+/// Returns the render nodes that the compute driver offers. Unused partitions have a render node too.
+async fn amd_compute_nodes<E: Env>(env: &E, root: &Path) -> Vec<String> {
+    let (dir, mut found) = (root.join("sys/class/kfd/kfd/topology/nodes"), Vec::new());
+    for node in env.fs().list(&dir).await.unwrap_or_default() {
+        let properties = text(env, dir.join(node.name).join("properties")).await;
+        let minor = properties.lines().find_map(|line| line.strip_prefix("drm_render_minor "));
+        found.extend(minor.map(|minor| format!("renderD{minor}")));
     }
     found
 }

@@ -66,11 +66,22 @@ pub(crate) async fn load<E: Env>(env: &E, source: &Source<'_>) -> Result<Invento
         tracing::warn!("{warning}");
     }
     let mut lines: Vec<GresLine> = conf.of_node(&node.name).cloned().collect();
-    let (detect, found) = detect_gpus(env, &conf, source).await;
+    let (detect, mut found) = detect_gpus(env, &conf, source).await;
+    let visible = found.len();
+    if matches!(detect, Detect::Nvml | Detect::Nvidia)
+        && let Some(names) = assigned_gpus(env).await
+    {
+        found = flurm_node::gpus::assigned(found, &names);
+    }
     let mut faults = Vec::new();
     if detect != Detect::Off {
         tracing::info!("AutoDetect found {} GPUs", found.len());
         faults = add_detected_devices(&mut lines, node, topology, detect, &found);
+    }
+    if found.len() < visible {
+        // Jobs see the machine's other GPUs too, so an index would select one of those.
+        let gpus = lines.iter_mut().filter(|line| line.name == "gpu");
+        gpus.for_each(|line| line.flags.push("env_uuid".to_owned()));
     }
     let gres = NodeGres::new(lines, node)?.named_as(&found);
     let missing = missing_files(env, &gres).await;
@@ -105,6 +116,21 @@ async fn detect_gpus<E: Env>(
         }
     }
     last
+}
+
+/// Returns the GPUs that NVIDIA's device plugin or container runtime has assigned to this container.
+async fn assigned_gpus<E: Env>(env: &E) -> Option<Vec<String>> {
+    let variables = env.variables();
+    match variables.iter().find_map(|entry| entry.strip_prefix("NVIDIA_VISIBLE_DEVICES="))? {
+        // With CDI, the runtime replaces the list with `void`.
+        "" | "all" | "void" => None,
+        // The plugin's `volume-mounts` strategy names each GPU by a file.
+        dir if dir.starts_with('/') => {
+            let entries = env.fs().list(Path::new(dir)).await.ok()?;
+            Some(entries.into_iter().map(|entry| entry.name).collect())
+        }
+        list => Some(list.split(',').map(|name| name.trim().to_owned()).collect()),
+    }
 }
 
 async fn exists<E: Env>(env: &E, file: &str) -> bool {

@@ -40,6 +40,9 @@ pub(crate) enum MpiError {
     NodeReply { name: String, source: RpcError },
     #[error("message of {0} bytes exceeds the limit of {MESSAGE_BYTES_MAX}")]
     MessageTooLarge(usize),
+    /// mpi.conf cannot be read.
+    #[error(transparent)]
+    Conf(std::sync::Arc<crate::conf_files::ConfError>),
     /// Reported by the PMIx server.
     #[error("{0}")]
     Server(String),

@@ -3,4 +3,5 @@
 pub(crate) mod error;
 pub(crate) mod pmi;
 pub(crate) mod pmix;
+mod pmix_peers;
 pub mod pmix_server;

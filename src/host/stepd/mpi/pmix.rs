@@ -4,24 +4,29 @@
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use flurm_base::Span;
 use flurm_base::sync::Mutex;
-use flurm_node::pmix::{Action, Exchange, PeerMessage, address};
+use flurm_conf::MpiConf;
+use flurm_node::launch::with_overrides;
+use flurm_node::pmix::relay::{Assembly, Piece};
+use flurm_node::pmix::{
+    Action, Exchange, PeerMessage, TRANSPORT_KEY, is_library_variable, transport_key,
+};
 use flurm_node::step::{Mpi, StepOrder};
 use flurm_rt::{
     AsyncRuntime, Child, Env, ExitStatus, Fs, Mutex as AsyncMutex, Output, PmixEvent, PmixJob,
     Proc, Spawn, Standard, User,
 };
-use flurm_wire::messages::ForwardData;
-use flurm_wire::{Errno, Mem, Message, StepId};
+use flurm_wire::StepId;
 use tokio::io::AsyncReadExt;
 
 use super::error::MpiError;
-use crate::net::peer_addresses::PeerAddresses;
-use crate::net::rpc::{RpcError, return_code};
+use super::pmix_peers::Peers;
+use crate::conf_files::{ConfError, read_mpi_conf};
 use crate::setup::Setup;
 use crate::stepd::mpi::pmi::{end_step, send_to_srun};
 use crate::stepd::mpi::pmix_server::{Order, Ready, read, write};
@@ -29,16 +34,10 @@ use crate::task::detach;
 
 /// Startup timeout of the PMIx server.
 const START_MAX: Duration = Duration::from_secs(30);
-/// Timeout of an RPC to another node.
-const SEND_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum tries to reach another node, where the step may start later.
-const SEND_TRIES: u32 = 12;
-/// Initial retry delay; doubles up to [`RETRY_PAUSE_MAX`].
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Maximum retry delay.
-const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// How long to wait for the server's exit status after its pipes close.
 const EXIT_WAIT: Duration = Duration::from_secs(1);
+/// How long the end of a step waits for the removal of its temporary files.
+const REMOVAL_WAIT: Duration = Duration::from_secs(5);
 /// Bytes read from the server's stderr at once.
 const STDERR_READ_BYTES: usize = 4096;
 /// This executable, even if its file has been replaced.
@@ -56,16 +55,20 @@ pub(crate) struct Pmix<E: Env> {
 struct Inner<E: Env> {
     setup: Setup<E>,
     step: StepId,
-    /// The job and step IDs under which all of `nodes` know the step.
-    world: (u32, u32),
+    /// mpi.conf, or why it cannot be read.
+    conf: Result<Arc<MpiConf>, Arc<ConfError>>,
+    /// The entries that every task gets.
+    variables: Vec<String>,
+    /// The tasks' directory below `PMIxCliTmpDirBase`.
+    client_dir: Option<String>,
     nodes: Vec<(String, Vec<u32>)>,
     node_id: u32,
     /// Address of srun's abort agent.
     srun: Option<SocketAddr>,
-    addresses: PeerAddresses<E>,
+    peers: Peers<E>,
+    assembly: Mutex<Assembly>,
     exchange: Mutex<Exchange>,
     library: Lock<E, Connection<PipeOf<E>>>,
-    is_over: AtomicBool,
 }
 
 /// Connection to the PMIx server process.
@@ -78,7 +81,7 @@ enum Connection<P> {
 
 impl<E: Env> Pmix<E> {
     /// Creates the service if the step uses PMIx.
-    pub(crate) fn of(setup: &Setup<E>, order: &StepOrder) -> Option<Self> {
+    pub(crate) async fn of(setup: &Setup<E>, order: &StepOrder) -> Option<Self> {
         let Mpi::Pmix(nodes) = &order.mpi else { return None };
         let port = order.variable("SLURM_PMIXP_ABORT_AGENT_PORT").and_then(|it| it.parse().ok());
         let ranks = nodes.iter().map(|(_, ranks)| ranks.clone()).collect();
@@ -87,24 +90,30 @@ impl<E: Env> Pmix<E> {
         let spans_components = tasks > order.ntasks as usize;
         let (job, step) =
             if spans_components { order.global_id() } else { (order.job, order.step) };
-        let names: Vec<&str> = nodes.iter().map(|(name, _)| name.as_str()).collect();
+        let names = nodes.iter().map(|(name, _)| name.clone()).collect();
+        let conf = read_mpi_conf(setup.env(), setup.conf_path()).await.map_err(Arc::new);
+        let settings = conf.clone().unwrap_or_default();
+        let key = order.variable(TRANSPORT_KEY).is_none().then(|| transport_key(job.0, step));
+        let base = order.variable("SLURM_PMIX_TMPDIR").or(settings.client_dir_base.as_deref());
+        let seconds = order.variable("SLURM_PMIX_TIMEOUT").and_then(|it| it.parse::<u32>().ok());
+        let timeout =
+            seconds.filter(|it| *it > 0).map_or(settings.timeout, |it| Span::secs(it.into()));
         let inner = Inner {
-            world: (job.0, step),
+            conf,
+            variables: with_overrides(&Vec::from_iter(key), settings.environment.clone()),
+            client_dir: base.map(|base| format!("{base}/spmix_appdir_{}_{job}.{step}", order.uid)),
+            peers: Peers::new(setup.clone(), (job.0, step), (names, node_id), timeout),
+            assembly: Mutex::default(),
             setup: setup.clone(),
             step: StepId::numbered(order.job.0, order.step).with_sluid(order.attempt.0),
             nodes: nodes.clone(),
             node_id,
             srun: port.map(|port| SocketAddr::new(order.srun, port)),
-            addresses: PeerAddresses::retrying(names.join(",")),
-            exchange: Mutex::new(Exchange::new(node_id, ranks)),
+
+            exchange: Mutex::new(Exchange::new(node_id, ranks).with_broadcasts()),
             library: AsyncMutex::new(Connection::Queued(Vec::new())),
-            is_over: AtomicBool::new(false),
         };
         Some(Self { inner: Arc::new(inner) })
-    }
-
-    fn exchange(&self) -> MutexGuard<'_, Exchange> {
-        self.inner.exchange.lock()
     }
 
     /// Starts the PMIx server as the user, in the step's container. Returns the environment entries
@@ -125,7 +134,8 @@ impl<E: Env> Pmix<E> {
         let _ = env.fs().remove_tree(&dir).await;
         env.fs().create_folder(&dir, 0o700).await.map_err(failed)?;
         env.fs().set_owner(&dir, user.uid, user.gid).await.map_err(failed)?;
-        let spawn = process(user, container, &dir);
+        let spawn =
+            Spawn { environment: self.server_environment()?, ..process(user, container, &dir) };
         let mut child = env.proc().spawn(spawn).await?;
         if let Some(stderr) = child.take_pipe(Standard::Error) {
             detach::<E>(self.clone().log_stderr(stderr));
@@ -135,7 +145,7 @@ impl<E: Env> Pmix<E> {
             return Err(MpiError::NoPipes);
         };
         let job = PmixJob {
-            name: format!("slurm.pmix.{}.{}", self.inner.world.0, self.inner.world.1),
+            name: format!("slurm.pmix.{}.{}", self.inner.peers.world.0, self.inner.peers.world.1),
             uid: user.uid,
             gid: user.gid,
             nodes: self.inner.nodes.clone(),
@@ -158,23 +168,46 @@ impl<E: Env> Pmix<E> {
         drop(connection);
         let pmix = self.clone();
         detach::<E>(async move { pmix.listen(events, child).await });
-        Ok(variables)
+        Ok(variables.into_iter().map(|own| with_overrides(&self.inner.variables, own)).collect())
+    }
+
+    /// Returns the node daemon's settings for the library, and then those of mpi.conf.
+    fn server_environment(&self) -> Result<Vec<String>, MpiError> {
+        let conf = self.inner.conf.clone().map_err(MpiError::Conf)?;
+        let mut inherited = self.inner.setup.env().variables();
+        inherited.retain(|entry| is_library_variable(entry));
+        let mut own = conf.environment.clone();
+        own.extend((conf.debug > 0).then(|| format!("PMIX_DEBUG={}", conf.debug)));
+        own.extend(
+            self.inner.client_dir.iter().map(|dir| format!("{}={dir}", PmixJob::CLIENT_DIR)),
+        );
+        Ok(with_overrides(&inherited, own))
+    }
+
+    /// Removes the tasks' directory. It does so as their user, who can replace any part of the path.
+    pub(crate) async fn remove_client_dir(&self, user: &User) {
+        let Some(dir) = &self.inner.client_dir else { return };
+        let argv = ["rm", "-rf", "--one-file-system", "--", dir].map(str::to_owned).to_vec();
+        let spawn = Spawn { user: Some(user.clone()), ..Spawn::new("/bin/rm", argv) };
+        let removal =
+            async { self.inner.setup.env().proc().spawn(spawn).await.ok()?.wait().await.ok() };
+        if !matches!(E::Rt::timeout(REMOVAL_WAIT, Box::pin(removal)).await, Ok(Some(ExitStatus(0))))
+        {
+            tracing::info!(job = self.inner.step.job_id, "could not remove {dir:?}");
+        }
     }
 
     async fn listen(&self, mut events: PipeOf<E>, mut child: <E::Proc as Proc>::Child) {
         while let Ok(event) = read::<PmixEvent>(&mut events).await {
             match event {
                 PmixEvent::Fence { ticket, ranks, data } => {
-                    let actions = self.exchange().on_fence(ticket, ranks, data);
-                    self.execute(actions).await;
+                    self.advance(None, |it| it.on_fence(ticket, ranks, data));
                 }
                 PmixEvent::Fetch { ticket, rank } => {
-                    let action = self.exchange().on_fetch(ticket, rank);
-                    self.execute(vec![action]).await;
+                    self.advance(None, |it| vec![it.on_fetch(ticket, rank)]);
                 }
                 PmixEvent::Found { ticket, data } => {
-                    let action = self.exchange().on_found(ticket, data);
-                    self.execute(action.into_iter().collect()).await;
+                    self.advance(None, |it| Vec::from_iter(it.on_found(ticket, data)));
                 }
                 PmixEvent::Abort { rank, status } => {
                     self.send_abort_code(status).await;
@@ -183,7 +216,7 @@ impl<E: Env> Pmix<E> {
             }
         }
         let ended = E::Rt::timeout(EXIT_WAIT, child.wait()).await;
-        if !self.inner.is_over.load(Ordering::Relaxed) {
+        if !self.is_over() {
             self.end_step(&format!("the PMIx server exited: {}", describe_exit(ended)));
         }
     }
@@ -200,32 +233,51 @@ impl<E: Env> Pmix<E> {
 
     /// Marks the tasks as finished, so that the server's exit is not an error.
     pub(crate) fn close(&self) {
-        self.inner.is_over.store(true, Ordering::Relaxed);
+        self.inner.peers.is_over.store(true, Ordering::Relaxed);
     }
 
     /// Handles a message from another node, forwarded by the node daemon.
     pub(crate) fn take(&self, bytes: &[u8]) {
-        match PeerMessage::decode(bytes) {
-            Ok(word) => {
-                let actions = self.exchange().on_word(word);
-                let pmix = self.clone();
-                detach::<E>(async move { pmix.execute(actions).await });
-            }
+        let (bytes, subtree) = match Piece::decode(bytes) {
+            None => (bytes.to_vec(), Vec::new()),
+            Some(piece) => match self.inner.assembly.lock().add(piece) {
+                Some(complete) => complete,
+                None => return,
+            },
+        };
+        match PeerMessage::decode(&bytes) {
+            Ok(message) => self.advance(Some((subtree, bytes)), |it| it.on_word(message)),
             Err(text) => tracing::warn!("invalid PMIx message from another node: {text}"),
         }
     }
 
-    async fn execute(&self, actions: Vec<Action>) {
-        for action in actions {
-            match action {
-                Action::Answer { ticket, data } => self.order(Order::Answer { ticket, data }).await,
-                Action::Find { ticket, rank } => self.order(Order::Find { ticket, rank }).await,
-                Action::Tell { node, word } => {
-                    let pmix = self.clone();
-                    detach::<E>(async move { pmix.send(node, &word).await });
+    /// Passes an event to the exchange, and executes the result in the background.
+    ///
+    /// Other nodes get a fence's result before the local tasks, whose exit would end the step here.
+    fn advance(
+        &self,
+        relayed: Option<(Vec<u32>, Vec<u8>)>,
+        event: impl FnOnce(&mut Exchange) -> Vec<Action>,
+    ) {
+        let mut exchange = self.inner.exchange.lock();
+        let (actions, broadcasts) = (event(&mut exchange), exchange.take_broadcasts());
+        let encoded = broadcasts.into_iter().map(|(nodes, message)| (nodes, message.encode()));
+        let (pmix, first): (_, Vec<_>) =
+            (self.clone(), relayed.into_iter().chain(encoded).collect());
+        detach::<E>(async move {
+            for (nodes, bytes) in first {
+                pmix.send(&nodes, &bytes).await;
+            }
+            for action in actions {
+                match action {
+                    Action::Answer { ticket, data } => {
+                        pmix.order(Order::Answer { ticket, data }).await
+                    }
+                    Action::Find { ticket, rank } => pmix.order(Order::Find { ticket, rank }).await,
+                    Action::Tell { node, word } => pmix.send(&[node], &word.encode()).await,
                 }
             }
-        }
+        });
     }
 
     /// Sends or queues a request for the server. [`Self::listen`] handles its death.
@@ -240,52 +292,17 @@ impl<E: Env> Pmix<E> {
         }
     }
 
-    /// Sends a message to another node. Terminates the step on failure, since its tasks would hang.
-    async fn send(&self, node: u32, word: &PeerMessage) {
-        let (job, step) = self.inner.world;
-        let message = Message::RequestForwardData(ForwardData {
-            address: Some(address(job, step)),
-            data: Mem(word.encode()),
-        });
-        let mut pause = RETRY_PAUSE;
-        let mut last = String::new();
-        for _ in 0..SEND_TRIES {
-            match self.call(node, &message).await {
-                Ok(()) => return,
-                Err(error) => last = error.to_string(),
-            }
-            if self.inner.is_over.load(Ordering::Relaxed) {
-                return;
-            }
-            E::Rt::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_PAUSE_MAX);
+    /// Sends a message to other nodes. Terminates the step on failure, since its tasks would hang.
+    async fn send(&self, nodes: &[u32], bytes: &[u8]) {
+        if let Err(error) = self.inner.peers.send(nodes, bytes).await
+            && !self.is_over()
+        {
+            self.end_step(&format!("could not send PMIx data to another node: {error}"));
         }
-        self.end_step(&format!("could not send PMIx data to another node: {last}"));
     }
 
-    async fn call(&self, node: u32, message: &Message) -> Result<(), MpiError> {
-        let setup = &self.inner.setup;
-        let (name, _) = self.inner.nodes.get(node as usize).ok_or(MpiError::NoSuchNode)?;
-        let call =
-            async |addr| setup.rpc().call(addr, message, setup.slurmd_uid(), SEND_TIMEOUT).await;
-        let mut reply = None;
-        if let Some((host, port)) = setup.listed_address(name)
-            && let Ok(addr) = setup.resolver().resolve(&host, port).await
-        {
-            reply = Some(call(addr).await);
-        }
-        // The controllers know dynamic and cloud nodes, and addresses that scontrol has set.
-        if matches!(reply, None | Some(Err(RpcError::NotSent(_) | RpcError::NobodyListens(_))))
-            && let Some(addr) = self.inner.addresses.of(setup, name).await
-        {
-            reply = Some(call(addr).await);
-        }
-        let reply = reply.ok_or_else(|| MpiError::UnknownNode(name.clone()))?;
-        match return_code(&reply?) {
-            Ok(Errno::SLURM_SUCCESS) => Ok(()),
-            Ok(errno) => Err(MpiError::NodeRefused { name: name.clone(), errno }),
-            Err(error) => Err(MpiError::NodeReply { name: name.clone(), source: error }),
-        }
+    fn is_over(&self) -> bool {
+        self.inner.peers.is_over.load(Ordering::Relaxed)
     }
 
     /// Sends a task's abort code to srun, which exits with it (`pmixp_abort_propagate`).

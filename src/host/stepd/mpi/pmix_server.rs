@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::error::MpiError;
 
 /// Maximum message size in bytes; enough for a fence of all nodes.
-pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
+pub(super) const MESSAGE_BYTES_MAX: usize = flurm_node::pmix::FENCE_BYTES_MAX + (1 << 20);
 
 /// Environment entries of each local task, or the startup error.
 pub(crate) type Ready = Result<Vec<Vec<String>>, String>;
@@ -28,6 +28,7 @@ pub(crate) enum Order {
         /// The server's request ID.
         ticket: u64,
         /// The result; `None` on failure.
+        #[serde(with = "flurm_base::codec::optional_bytes")]
         data: Option<Vec<u8>>,
     },
     /// Look up a local task's data.

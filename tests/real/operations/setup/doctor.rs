@@ -107,7 +107,10 @@ fn a_new_host_is_told_what_it_lacks() {
     fs::write(site.0.join("etc/slurm.key"), "short").unwrap();
     fs::write(site.0.join("hosts"), "127.0.1.1 n1\n127.0.0.1 n2\n192.0.2.1 c1\n").unwrap();
     fs::write(site.0.join("nsswitch.conf"), "passwd: files\nhosts: files\n").unwrap();
-    // Host n1, without a network or cgroups.
+    fs::write(site.0.join("libpmix.so.2"), "").unwrap();
+    let mpi_conf = format!("PMIxEnv=LD_LIBRARY_PATH={}", site.path(""));
+    fs::write(site.0.join("etc/mpi.conf"), mpi_conf).unwrap();
+    // Host n1, without a network or cgroups, and with a broken libpmix.
     let script = "cd \"$0\" && hostname n1 && mount --bind hosts /etc/hosts && \
         mount --bind nsswitch.conf /etc/nsswitch.conf && umount -l /sys/fs/cgroup && bin/flurm doctor";
     let ran =
@@ -121,4 +124,5 @@ fn a_new_host_is_told_what_it_lacks() {
     assert_finds(&ran, "failure", "names", "n2 resolves to the loopback address");
     assert_finds(&ran, "failure", "names", "could not resolve n3");
     assert_finds(&ran, "failure", "cgroups", "ConstrainCores");
+    assert_finds(&ran, "warning", "pmix", "libpmix.so.2");
 }

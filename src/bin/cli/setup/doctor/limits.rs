@@ -5,7 +5,7 @@ use std::path::Path;
 use super::report::Section;
 use super::site::{Kind, Site};
 use crate::cli::setup::processes::{Process, value_of};
-use crate::daemon::startup::CONF_DEFAULT;
+use crate::daemon::startup::{CONF_DEFAULT, CONF_FETCHED};
 
 /// The limit of open files that allows a daemon its full concurrency.
 const OPEN_FILES_WANTED: u64 = 8_192;
@@ -50,14 +50,15 @@ pub(super) fn check(site: &Site, out: &mut Section<'_>) {
 
 /// Whether the process is a daemon of this cluster. One whose environment is hidden is assumed to
 /// use the default configuration.
-fn is_daemon(site: &Site, kind: Kind, process: &Process) -> bool {
+pub(super) fn is_daemon(site: &Site, kind: Kind, process: &Process) -> bool {
     let (program, arguments) = process.command();
     if program != kind.program() {
         return false;
     }
     let environment = process.read("environ");
     let variable = environment.split('\0').find_map(|it| it.strip_prefix("SLURM_CONF="));
-    let conf = value_of(&arguments, "-f").or(variable).unwrap_or(CONF_DEFAULT);
+    let default = if Path::new(CONF_DEFAULT).exists() { CONF_DEFAULT } else { CONF_FETCHED };
+    let conf = value_of(&arguments, "-f").or(variable).unwrap_or(default);
     Path::new(conf).canonicalize().ok() == site.path.canonicalize().ok()
 }
 

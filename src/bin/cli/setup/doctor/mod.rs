@@ -6,6 +6,7 @@ mod directories;
 mod keys;
 mod limits;
 mod names;
+pub(in crate::cli) mod pmix;
 mod ports;
 mod report;
 mod site;
@@ -50,6 +51,7 @@ async fn examine(conf: &Path) -> Report {
     names::check(&site, &mut report.about(Check::Names));
     cgroups::check(&site, &mut report.about(Check::Cgroups));
     limits::check(&site, &mut report.about(Check::Limits));
+    pmix::check(&site, &mut report.about(Check::Pmix));
     directories::check(&site, &mut report.about(Check::Directories));
     report
 }

@@ -13,6 +13,7 @@ pub(super) enum Check {
     Names,
     Cgroups,
     Limits,
+    Pmix,
     Directories,
 }
 

@@ -183,7 +183,6 @@ impl Env for Tokio {
         std::env::var("LD_LIBRARY_PATH").ok()
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read them")]
     fn variables(&self) -> Vec<String> {
         let entry = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
             Some(format!("{}={}", name.to_str()?, value.to_str()?))

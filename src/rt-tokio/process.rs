@@ -223,7 +223,6 @@ impl Proc for Processes {
         Some(self.chosen.get()?.slurm_paths.as_ref()?)
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the runtime's way to read it")]
     fn work_dir(&self) -> PathBuf {
         std::env::current_dir().ok().filter(|dir| dir.is_dir()).unwrap_or_else(|| "/".into())
     }

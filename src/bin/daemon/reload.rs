@@ -56,12 +56,16 @@ pub fn take_title() {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
     let path = installed(Path::new(&name), &std::env::current_dir().unwrap_or_default());
-    // The first argument need not be the path that was executed.
-    let is_own = path.canonicalize().is_ok_and(|path| std::env::current_exe().ok() == Some(path));
-    if is_own && !name.as_encoded_bytes().starts_with(TITLE.as_bytes()) {
+    // A wrapper script may have passed its own name, and the dynamic loader may be the executable.
+    let own = std::env::current_exe().ok();
+    let program = match path.canonicalize().ok() == own {
+        true => Some(path.clone()),
+        false => own.filter(|own| own.ends_with("flurmd")),
+    };
+    if let Some(program) = program.filter(|_| !name.as_bytes().starts_with(TITLE.as_bytes())) {
         let mut title = OsString::from(TITLE);
         title.push(&path);
-        let error = Command::new(path).arg0(title).args(arguments).exec();
+        let error = Command::new(program).arg0(title).args(arguments).exec();
         eprintln!("flurmd: could not set the process title: {error}");
     }
 }

@@ -201,9 +201,10 @@ pub const GLOBAL: &[Key] = &[
     key("PriorityWeightQOS", U32).default("0").honoured(),
     key("PriorityWeightTRES", Text).honoured(),
     key("PrivateData", LooseFlags(words::PRIVATE_DATA)).default("none").honoured(),
-    key("ProctrackType", Text)
-        .default("proctrack/cgroup")
-        .unnecessary("processes are tracked by cgroup if available, otherwise by process tree"),
+    key("ProctrackType", Text).default("proctrack/cgroup").unnecessary(
+        "processes are tracked by cgroup if available, otherwise by process tree; the value only \
+         decides whether jobs have Slurm's cgroup paths",
+    ),
     key("Prolog", Each).honoured(),
     key("PrologEpilogTimeout", U16).honoured(),
     key("PrologFlags", Flags(words::PROLOG_FLAGS)).honoured(),

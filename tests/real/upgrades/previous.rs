@@ -4,11 +4,13 @@ use std::path::{Path, PathBuf};
 
 use flurm_tests::accounting::Accounting;
 use flurm_tests::cluster::binary;
-use flurm_tests::{Cluster, eventually, skip};
+use flurm_tests::process::Daemon;
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use super::rolling::{VERSION_0_2_0, VERSION_0_3_0, assert_versions, own_version, put_script};
 use super::shaped_jobs::{JobSet, cluster_shape, create_gpus};
 use super::{flurm, healthy, under_load};
+use crate::{alice, first_text};
 
 const ALL: &[&str] = &["c1", "c2", "c3", "n1", "n2"];
 
@@ -59,6 +61,42 @@ fn shaped_jobs_survive_a_rolling_upgrade_from_0_2_0() {
 #[test]
 fn shaped_jobs_survive_a_rolling_upgrade_from_0_3_0() {
     upgrade_from("FLURM_0_3_0_BIN_DIR", VERSION_0_3_0);
+}
+
+#[test]
+fn jobs_get_slurms_cgroup_paths_once_no_rollback_is_possible() {
+    let Some(previous) = std::env::var_os("FLURM_0_3_0_BIN_DIR").map(PathBuf::from) else {
+        return skip("ci/upgrade builds the earlier releases");
+    };
+    let shape = ClusterSpec::small().controllers(3).line("ProctrackType=proctrack/cgroup");
+    let cluster = Cluster::prepared(&shape, |dir| install(dir, &previous, &[]));
+    let client = alice(&cluster);
+    let switch = |upgraded| {
+        install(&cluster.folder, &previous, upgraded);
+        reload_and_compare(&cluster);
+    };
+    let start = |name: &str| {
+        let id = client.sbatch(&["-w", "n1"], &format!("echo $$ > {name}; sleep 1000"));
+        (id, first_text(&cluster.work().join(name)).trim().parse().unwrap())
+    };
+    let cancel = |(id, pid): (u32, u32)| {
+        let script = Daemon::found(pid).expect("the job has survived");
+        client.run("scancel", &[&id.to_string()]).ok();
+        script.wait_gone();
+    };
+    let has_slurms_paths =
+        || client.run("srun", &["-w", "n2", "cat", "/proc/self/cgroup"]).ok().contains("/step_0");
+    let old = start("old");
+    switch(ALL);
+    let new = start("new");
+    assert!(!has_slurms_paths());
+    switch(&[]);
+    cancel(new);
+    switch(ALL);
+    flurm(&cluster.client(), &["upgrade", "finalize"]).ok();
+    eventually("new jobs have Slurm's paths", || has_slurms_paths().then_some(()).ok_or("not yet"));
+    cancel(old);
+    cluster.wait_idle();
 }
 
 /// Upgrades from the programs in the directory that `variable` names, which have `version`.

@@ -132,8 +132,12 @@ RULES = {
         _rule(f"{_NAMESPACE_HOOK}|{_UNKILLABLE}", "parent", r"step daemon \w+", "node daemon"),
         _rule(f"{_NAMESPACE_HOOK}|{_UNKILLABLE}", "session", "an ended process", "node daemon"),
     ),
-    "The standard error of `UnkillableStepProgram`": (
-        _rule(_UNKILLABLE, "descriptor 2", r"/home/alice/slurm-\d\.out", "/dev/null"),
+    "The output of `UnkillableStepProgram`": (
+        _rule(_UNKILLABLE, "descriptor 1", "/dev/null", "pipe"),
+        _rule(_UNKILLABLE, "descriptor 2", r"/home/alice/slurm-\d\.out", "pipe"),
+    ),
+    "The standard error of a batch script's task epilog": (
+        _rule("hook TaskEpilog", "descriptor 2", r"/dev/null|/home/alice/[\w.-]+", "pipe"),
     ),
     "SIGCHLD in the programs that a step daemon runs": (
         _rule(f"{_NAMESPACE_HOOK}|{_UNKILLABLE}|{_TASK_EPILOG}", "SigBlk", "0+10000", "0+"),

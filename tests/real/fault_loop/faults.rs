@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use flurm_tests::Cluster;
-use flurm_tests::accounting::DATABASE;
+use flurm_tests::accounting::{Accounting, DATABASE};
 
 use super::client::Dice;
 use crate::upgrades::healthy;
@@ -88,6 +88,13 @@ impl Faults {
         sleep(lasts);
         for name in &names {
             if is_freeze { signal(name, "CONT") } else { cluster.start_daemon(name) }
+        }
+        // Slurm's own slurmdbd can exit when it loses its database in the middle of a request.
+        if names == [DATABASE]
+            && matches!(cluster.accounting(), Accounting::Slurmdbd(_))
+            && !cluster.daemon("dbd").unwrap().alive()
+        {
+            cluster.start_daemon("dbd");
         }
         healthy(cluster);
     }

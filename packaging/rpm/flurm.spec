@@ -33,7 +33,7 @@ command. It can be installed beside Slurm's packages, and starts no service.
 "%{flurm_source}/packaging/install" "%{flurm_bin_dir}" "%{buildroot}" rpm
 install -D -m 644 -t "%{buildroot}/usr/share/licenses/flurm" "%{flurm_source}/LICENSE"
 install -m 644 -t "%{buildroot}/usr/share/doc/flurm" "%{flurm_source}/CHANGELOG.md"
-strip "%{buildroot}"/usr/libexec/flurm/*
+%{__strip} "%{buildroot}"/usr/libexec/flurm/*
 gzip -9n "%{buildroot}"/usr/share/man/man*/*
 
 %pre

@@ -18,7 +18,7 @@ jobs:
 
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 240
     container:
       image: rust:1.95-bookworm
       # The checks and the image need mounts and namespaces.
@@ -41,8 +41,11 @@ jobs:
           expect "appVersion: $version" packaging/helm/flurm/Chart.yaml
           expect "## $version" CHANGELOG.md
       - run: ci/package --out dist
-      - run: FLURM_PACKAGE_DIR=dist ci/package-checks glibc lintian deb rpm
-      - run: ci/image --out image.tar --package dist/*.deb
+      - run: FLURM_PACKAGE_DIR=dist ci/package-checks glibc lintian deb rpm job
+      - run: ci/image --out image.tar --package dist/*_amd64.deb
+      - run: rustup target add aarch64-unknown-linux-gnu
+      - run: ci/package --arch aarch64 --out dist
+      - run: FLURM_PACKAGE_DIR=dist ci/package-checks --arch aarch64
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: release

@@ -108,6 +108,7 @@ impl Placement {
         let usable = current.clone().zip(mounts).filter(|_| rustix::process::geteuid().is_root());
         let slurm_paths = usable.map(|(own, mounts)| SlurmPaths {
             own,
+            earlier: earlier.clone(),
             mounts: Arc::new(mounts),
             settings: settings.clone(),
             has_systemd: scope.is_some(),

@@ -114,6 +114,8 @@ fn marker(own: &Layout, name: &str) -> PathBuf {
 #[derive(Clone, Debug)]
 pub(crate) struct SlurmPaths {
     pub(super) own: Arc<Layout>,
+    /// Has the claims that were made under `IgnoreSystemd`.
+    pub(super) earlier: Option<Arc<Layout>>,
     pub(super) mounts: Arc<Mounts>,
     pub(super) settings: CgroupSettings,
     pub(super) has_systemd: bool,
@@ -190,17 +192,17 @@ impl SlurmPaths {
         }
         recorded
     }
+}
 
-    /// The record goes first: one without its cgroups could lead to those of a later attempt.
-    fn release_claim(&self, name: &str) -> io::Result<()> {
-        let _ordered = CLAIMS.lock();
-        let Some(claim) = Claim::of(&self.own, name)? else { return Ok(()) };
-        if !super::pids(&claim.layout.tracker.join(&claim.job))?.is_empty() {
-            return Err(io::ErrorKind::ResourceBusy.into());
-        }
-        fs::remove_dir(marker(&self.own, name))?;
-        claim.remove(name)
+/// The record goes first: one without its cgroups could lead to those of a later attempt.
+fn release_claim(own: &Layout, name: &str) -> io::Result<()> {
+    let _ordered = CLAIMS.lock();
+    let Some(claim) = Claim::of(own, name)? else { return Ok(()) };
+    if !super::pids(&claim.layout.tracker.join(&claim.job))?.is_empty() {
+        return Err(io::ErrorKind::ResourceBusy.into());
     }
+    fs::remove_dir(marker(own, name))?;
+    claim.remove(name)
 }
 
 impl JobCgroups for SlurmPaths {
@@ -210,10 +212,11 @@ impl JobCgroups for SlurmPaths {
     }
 
     fn release(&self, name: &str) -> Pending<io::Result<()>> {
-        if !marker(&self.own, name).is_dir() {
+        let mut layouts = [&self.own].into_iter().chain(&self.earlier);
+        let Some(own) = layouts.find(|own| marker(own, name).is_dir()).cloned() else {
             return Box::pin(async { Ok(()) });
-        }
-        let (paths, name) = (self.clone(), name.to_owned());
-        Box::pin(blocking(move || paths.release_claim(&name)))
+        };
+        let name = name.to_owned();
+        Box::pin(blocking(move || release_claim(&own, &name)))
     }
 }

@@ -37,6 +37,8 @@ impl Daemons {
     }
 }
 
+/// A shell command after which a configless node does not replace the machine's `/run/slurm/conf`.
+pub const OWN_RUN_SLURM: &str = "mkdir -p /run/slurm && mount -t tmpfs -o mode=755 none /run/slurm";
 /// The key of clusters with auth/slurm.
 pub const SLURM_KEY: &[u8] = b"the key of a test cluster, which keeps no secret";
 /// Number of lines of each log that a failed test prints.
@@ -317,6 +319,12 @@ impl Cluster {
             (None, Some(limit)) => {
                 let mut command = Command::new("prlimit");
                 command.arg(limit).arg(program);
+                command
+            }
+            (None, None) if options.contains(&"--conf-server") => {
+                let mut command = Command::new("unshare");
+                let script = format!("{OWN_RUN_SLURM} && exec \"$@\"");
+                command.args(["--mount", "sh", "-c", &script, "sh"]).arg(program);
                 command
             }
             (None, None) => Command::new(program),

@@ -70,6 +70,7 @@ fn configless_nodes_get_changed_files_and_scripts() {
     cluster.start_with("n1", &["--conf-server", &server, "--authinfo", &authinfo]);
     let client = alice(&cluster);
     assert!(client.run("srun", &["printenv", "SLURM_CONF"]).ok().contains("/conf-cache/"));
+    client.run("srun", &["test", "-r", "/run/slurm/conf/b.conf"]).ok();
 
     let script = cluster.slurm_conf().with_file_name("task.sh");
     fs::write(&script, "#!/bin/sh\necho export FETCHED=yes\n").unwrap();

@@ -71,7 +71,8 @@ pub(super) fn start_with(cluster: &Cluster, name: &str, options: &[&str]) {
     let (program, option) =
         if name.starts_with('c') { ("flurmctld", "--host") } else { ("flurmd", "-N") };
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", OWN_NAMES]).arg(&cluster.folder).arg(binary(program));
+    let script = format!("{} && {OWN_NAMES}", flurm_tests::cluster::OWN_RUN_SLURM);
+    command.args(["--mount", "sh", "-c", &script]).arg(&cluster.folder).arg(binary(program));
     command.args(["-D", option, name, "-f"]).arg(cluster.folder.join("named.conf"));
     command.env("SLURM_CONF", cluster.slurm_conf()).current_dir("/").args(options);
     let log = fs::File::options().create(true).append(true).open(cluster.log(name));

@@ -164,7 +164,8 @@ fn a_worker_runs_as_pid_1_with_only_the_key_and_no_cgroups() {
     let (cluster, port) = (Cluster::start(&shape), ports::hold(ports::NODES, 1));
     let mut command = Command::new("unshare");
     command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.args(["sh", "-c", CONTAINER]).arg(&cluster.folder).arg(binary("flurmd"));
+    let script = format!("{} && {CONTAINER}", flurm_tests::cluster::OWN_RUN_SLURM);
+    command.args(["sh", "-c", &script]).arg(&cluster.folder).arg(binary("flurmd"));
     command.args(["-D", "-Z", "-N", "d1", "--conf-server"]);
     command.arg(format!("127.0.0.1:{}", controller_port(&cluster))).arg("--conf");
     command.arg(format!("{SMALL} NodeAddr=127.0.0.21 Port={}", port.first));

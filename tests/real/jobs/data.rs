@@ -107,8 +107,10 @@ fn similar_jobs_store_their_differences_and_run_as_submitted() {
         assert!(printed == format!("{nth} {}\n", path(nth)));
     }
     let files = fs::read_dir(cluster.folder.join("state/flurm-c1")).unwrap();
+    // The reserve holds no data.
+    let files = files.flatten().filter(|file| file.file_name() != "reserve");
     // The draft of a snapshot may be renamed meanwhile.
-    let bytes: u64 = files.flat_map(|file| file?.metadata()).map(|file| file.len()).sum();
+    let bytes: u64 = files.flat_map(|file| file.metadata()).map(|file| file.len()).sum();
     assert!(bytes < 4 * SCRIPT_BYTES as u64, "the log and the snapshot have {bytes} bytes");
     cluster.assert_healthy();
 }

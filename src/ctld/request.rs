@@ -115,7 +115,7 @@ pub enum ReplyKind {
     },
     /// The allocations of a hetjob.
     HetAllocated {
-        /// Refuse the job if it does not start at once.
+        /// Always false: as in Slurm, a hetjob with `--immediate` is refused.
         immediate: bool,
     },
     /// A created step, which the host builds because it signs the credential.

@@ -129,9 +129,7 @@ pub fn accepted_before(
         Message::RequestResourceAllocation(desc) => {
             ReplyKind::Allocated { immediate: desc.immediate != 0 }
         }
-        Message::RequestHetJobAllocation(list) => ReplyKind::HetAllocated {
-            immediate: list.components.iter().any(|desc| desc.immediate != 0),
-        },
+        Message::RequestHetJobAllocation(_) => ReplyKind::HetAllocated { immediate: false },
         _ => return None,
     };
     let job = cluster.submitted(&key?)?;

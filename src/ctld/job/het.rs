@@ -28,6 +28,10 @@ pub(crate) fn submit(
     let Some(first) = list.components.first() else { return Err(Refused::plain(NO_COMPONENTS)) };
     let mut specs = Vec::with_capacity(list.components.len());
     for (offset, desc) in list.components.iter().enumerate() {
+        // As in `_slurm_rpc_allocate_het_job`, even on an idle cluster.
+        if interactive && desc.immediate != 0 {
+            return Err(Refused::plain(flurm_wire::Errno::ESLURM_CAN_NOT_START_IMMEDIATELY.0));
+        }
         let submitter = submitter_of(request, desc, cluster);
         let spec = match interactive || offset > 0 {
             true => allocation_job(desc, &submitter),
@@ -55,11 +59,11 @@ pub(crate) fn submit(
             spec.mail = Mail::default().into();
         }
     }
-    let immediate = specs.iter().any(|spec| spec.immediate);
+
     let (client, kind) = match interactive {
         true => {
             let client = Box::new(client_of(request, first));
-            (Some(client), ReplyKind::HetAllocated { immediate })
+            (Some(client), ReplyKind::HetAllocated { immediate: false })
         }
         false => (None, ReplyKind::Submitted),
     };

@@ -115,22 +115,12 @@ pub(crate) async fn allocated<E: Env>(
 }
 
 /// Like [`allocated`] for a hetjob, with one entry per component. As in Slurm, the reply is always
-/// "pending" unless `immediate` is set; the nodes follow in a separate message.
-pub(crate) async fn het_allocated<E: Env>(
-    controller: &Controller<E>,
-    leader: JobId,
-    immediate: bool,
-) -> Result<Message, ProposeFailure> {
-    if !immediate {
-        let waits =
-            |view: &ViewContext<'_>| Some(view.waiting_allocations(view.cluster.job(leader)?));
-        let all = controller.with_tables(waits);
-        return Ok(all.map_or_else(flurm_ctld::not_now, Message::ResponseHetJobAllocation));
-    }
-    let answer = allocated(controller, leader, immediate).await?;
-    let Message::ResponseResourceAllocation(_) = answer else { return Ok(answer) };
-    let all = controller.with_tables(|view| Some(view.allocations(view.cluster.job(leader)?)));
-    Ok(all.map_or_else(flurm_ctld::not_now, Message::ResponseHetJobAllocation))
+/// "pending"; the nodes follow in a separate message.
+pub(crate) fn het_allocated<E: Env>(controller: &Controller<E>, leader: JobId) -> Message {
+    let waits = |view: &ViewContext<'_>| Some(view.waiting_allocations(view.cluster.job(leader)?));
+    controller
+        .with_tables(waits)
+        .map_or_else(flurm_ctld::not_now, Message::ResponseHetJobAllocation)
 }
 
 /// Waits, with a timeout, until the job has started or has a pending reason.

@@ -132,8 +132,8 @@ pub(super) async fn reply_for<E: Env>(
             (ReplyKind::Allocated { immediate }, Reply::Submitted { job, .. }) => {
                 allocations::allocated(controller, *job, *immediate).await
             }
-            (ReplyKind::HetAllocated { immediate }, Reply::Submitted { job, .. }) => {
-                allocations::het_allocated(controller, *job, *immediate).await
+            (ReplyKind::HetAllocated { .. }, Reply::Submitted { job, .. }) => {
+                Ok(allocations::het_allocated(controller, *job))
             }
             (ReplyKind::StepCreated { release }, Reply::StepCreated { job, step }) => {
                 Ok(allocations::step_created(controller, *job, *step, *release).await)

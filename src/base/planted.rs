@@ -6,6 +6,15 @@
 /// Name and effect of each plantable bug. `plant` rejects unlisted names, and a test scans the
 /// sources for them.
 pub const KNOWN: &[(&str, &str)] = &[
+    ("ctld_ignores_comment_updates", "an update of a job's comment is acknowledged and dropped"),
+    ("ctld_misses_listing_changes", "a poll is told of no change in the second of its copy"),
+    ("host_trims_at_one_store", "the outbox is trimmed once a single store has an entry"),
+    ("model_ignores_core_binding", "`--gres-flags=enforce-binding` allows any core"),
+    ("ctld_purges_jobs_early", "a job is purged at half of `MinJobAge`"),
+    ("model_releases_dependencies_early", "a dependency is met while its target is completing"),
+    ("node_cuts_variables_at_newlines", "a script gets only the first line of each variable"),
+    ("raft_purges_behind_an_unsynced_snapshot", "a snapshot's directory entry is not synced"),
+    ("raft_votes_after_a_disk_loss", "a member with an empty disk votes before it has caught up"),
     ("ctld_lets_anyone_change_jobs", "any user may cancel, update or requeue any job"),
     ("ctld_lists_requested_cpus", "a running job is listed with its requested CPUs"),
     ("ctld_records_requested_tres", "a job's requested TRES are recorded as allocated"),

@@ -57,7 +57,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         job_id_first: jobs.first_id,
         job_id_max: jobs.last_id,
         job_count_max: jobs.count_max,
-        job_age_min: conf.times.min_job_age,
+        job_age_min: min_job_age(conf),
         array_size_max: Some(jobs.array_size_max),
         one_task_per_core: conf.select_type_parameters & CR_ONE_TASK_PER_CORE != 0,
         admission: admission(conf),
@@ -116,6 +116,11 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         config_overrides: conf.slurmd_parameters.has("config_overrides"),
         batch_requeue_max: u16::try_from(jobs.requeues_max).unwrap_or(u16::MAX),
     }
+}
+
+fn min_job_age(conf: &Conf) -> flurm_base::Span {
+    let divisor = if flurm_base::planted::is("ctld_purges_jobs_early") { 2 } else { 1 };
+    flurm_base::Span(conf.times.min_job_age.0 / divisor)
 }
 
 fn requeue_delay(conf: &Conf) -> flurm_model::RequeueDelay {

@@ -101,7 +101,9 @@ pub fn stored_by_majority(window: Window, voters: &[Option<Cursor>]) -> u64 {
     let progress = |cursor: &Option<Cursor>| cursor.map_or(0, |cursor| window.progress(cursor));
     let mut stored: Vec<u64> = voters.iter().map(progress).collect();
     stored.sort_unstable_by(|one, other| other.cmp(one));
-    stored.get(voters.len() / 2).map_or(0, |stored| window.last.min(*stored))
+    let rank =
+        if flurm_base::planted::is("host_trims_at_one_store") { 0 } else { voters.len() / 2 };
+    stored.get(rank).map_or(0, |stored| window.last.min(*stored))
 }
 
 /// How long the outbox keeps an entry for a slower store, once a majority has stored it.

@@ -198,7 +198,9 @@ async fn keep_newer<E: Env>(
         return Ok(());
     }
     env.fs().rename(draft, &config.folder.join(SNAPSHOT_FILE)).await?;
-    env.fs().sync_dir(&config.folder).await?;
+    if !flurm_base::planted::is("raft_purges_behind_an_unsynced_snapshot") {
+        env.fs().sync_dir(&config.folder).await?;
+    }
     *saved = index;
     Ok(())
 }

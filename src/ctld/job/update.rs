@@ -217,7 +217,8 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
         partitions: partitions(desc),
         account: given(&desc.account).map(|name| name.to_lowercase()),
         qos: given(&desc.qos),
-        comment: given(&desc.comment),
+        comment: given(&desc.comment)
+            .filter(|_| !flurm_base::planted::is("ctld_ignores_comment_updates")),
         admin_comment: admin_comment(desc, level)?,
         extra: given(&desc.extra),
         work_dir: given(&desc.work_dir),

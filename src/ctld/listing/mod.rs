@@ -174,14 +174,16 @@ fn jobs(
     };
     cache.append(view, show_flags, records, &mut builder)?;
     let listing = builder.finish();
-    if cfg!(debug_assertions) && view.cluster.jobs_count() <= CROSS_CHECK_JOBS_MAX {
+    if IS_CROSS_CHECKED && view.cluster.jobs_count() <= CROSS_CHECK_JOBS_MAX {
         let uncached = jobs(message, view, visibility, None)?;
         assert!(listing.to_bytes() == uncached.to_bytes(), "a cached job record is outdated");
     }
     Ok(listing)
 }
 
-/// Largest queue for which builds with debug assertions compare each cached listing.
+/// Whether each cached listing is compared with an uncached one: in debug builds and simulations.
+const IS_CROSS_CHECKED: bool = cfg!(debug_assertions) || flurm_base::planted::possible();
+/// Largest queue for which that is done.
 const CROSS_CHECK_JOBS_MAX: usize = 256;
 
 /// The release in which a listing for a peer's protocol version is encoded.

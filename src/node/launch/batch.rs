@@ -55,7 +55,7 @@ pub fn batch_order(
         array_task_id: array,
         script: launch.script.clone().unwrap_or_default(),
         argv: launch.argv.clone(),
-        environment: variables.applied_to(&launch.environment),
+        environment: with_planted_bug(variables.applied_to(&launch.environment)),
         work_dir: launch.work_dir.clone().unwrap_or_else(|| "/tmp".into()),
         std_in: launch.std_in.as_deref().map(file),
         std_out: launch.std_out.as_deref().map(file),
@@ -75,4 +75,13 @@ pub fn batch_order(
         container: launch.container.clone().filter(|bundle| !bundle.is_empty()),
         ends_together: launch.oom_kill_step,
     })
+}
+
+fn with_planted_bug(mut environment: Vec<String>) -> Vec<String> {
+    if flurm_base::planted::is("node_cuts_variables_at_newlines") {
+        environment
+            .iter_mut()
+            .for_each(|entry| entry.truncate(entry.find('\n').unwrap_or(entry.len())));
+    }
+    environment
 }

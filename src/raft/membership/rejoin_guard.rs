@@ -72,7 +72,7 @@ impl RejoinGuard {
 
     /// Whether this member may grant votes and pre-votes.
     pub(crate) fn may_vote(&self) -> bool {
-        self.phase() == Phase::Open
+        self.phase() == Phase::Open || flurm_base::planted::is("raft_votes_after_a_disk_loss")
     }
 
     /// Whether this member may acknowledge a leader of `leader_term`.

@@ -175,7 +175,8 @@ impl Needs {
             one_task_per_node: size.overcommit && requests.tres_per_task.is_none(),
             has_default_gpu_cpus: (requests.cpus_per_tres.as_deref())
                 .is_some_and(|text| text.starts_with("gpu:")),
-            enforce_binding: requests.bitflags & flags::GRES_ENFORCE_BIND != 0,
+            enforce_binding: requests.bitflags & flags::GRES_ENFORCE_BIND != 0
+                && !flurm_base::planted::is("model_ignores_core_binding"),
             is_test: false,
             fills_sockets: in_blocks || select.unit == SelectUnit::Cpu,
         };

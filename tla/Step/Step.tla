@@ -44,6 +44,8 @@ Marks == {
     "grace",       \* the job is in the grace time of a preemption
     "nologin",     \* --get-user-env failed
     "prolog",      \* a node's prolog failed
+    "forced",      \* PrologFlags=ForceRequeueOnFail is set
+    "requeue-exit", \* RequeueExit or RequeueExitHold lists the script's exit code
     "well",        \* the script exited with status 0
     "badly",       \* the script exited with another status, or on a signal
     "oom",
@@ -199,6 +201,8 @@ LaunchFailed(c) ==
     \/ failed.base = "pending" /\ job' = [failed EXCEPT !.held = TRUE]
     \/ failed.base = "failed" /\ (Has(c, "nologin") \/ Has(c, "prolog"))
        /\ job' = Cancelled(job, c.answered)
+    \/ Has(c, "prolog") /\ Has(c, "forced") /\ job.batch
+       /\ \E held \in {job.held, TRUE} : job' = [Ended(job, "pending", c.answered) EXCEPT !.held = held]
 
 \* Command::LaunchFailed, or Command::NodePrepared with a failure. Cluster::launch_failed,
 \* Cluster::node_prepared
@@ -223,6 +227,8 @@ Completed(c) ==
        \/ Has(c, "badly") /\ Exits(c, "failed")
        \/ Has(c, "badly") /\ Has(c, "expedited") /\ MayBeRequeued(job)
           /\ Becomes(c, Requeued(job, c.answered))
+       \/ Has(c, "requeue-exit") /\ MayBeRequeued(job)
+          /\ Becomes(c, HeldToo(c, Requeued(job, c.answered)))
        \/ Has(c, "oom") /\ Exits(c, "oom")
        \/ Has(c, "restarted") /\ Becomes(c, FailedOn(job, c.node, c.answered))
        \/ Has(c, "refused") /\ LaunchFailed(c)

@@ -264,7 +264,12 @@ impl Steps {
             answered: Vec::new(),
             marks: BTreeSet::new(),
         };
-        let gone = |node: &NodeName| cluster.node(node).is_none_or(|node| node.removed);
+        let gone = |node: &NodeName| {
+            cluster.node(node).is_none_or(|node| {
+                node.removed
+                    || node.conf.initial == flurm_model::InitialState::Down && node.is_down()
+            })
+        };
         let answered =
             |node: &NodeName| cluster.node(node).is_none_or(flurm_model::Node::is_answered_for);
         let nodes = || subject.before.iter().flat_map(|known| known.view.nodes());
@@ -280,7 +285,9 @@ impl Steps {
         let is_freed = |node: &NodeName| configuring && !runs_epilog(node) || answered(node);
         about.answered = nodes().filter(|node| is_freed(node)).cloned().collect();
         let depends = subject.before.is_some_and(|known| known.depends)
-            || subject.after.is_some_and(|job| job.depends.is_some());
+            || subject
+                .after
+                .is_some_and(|job| has_dependency(job, subject.before.is_none(), cluster));
         let homeless = subject.after.is_some_and(|job| {
             !job.partitions.iter().any(|name| cluster.partition(name).is_some())
         });
@@ -299,11 +306,8 @@ impl Steps {
             ("grace", grace),
             ("configuring", configuring && cluster.version() >= 27),
         ];
-        for (mark, holds) in marks {
-            if holds {
-                about.marks.insert(mark);
-            }
-        }
+        let marks = marks.into_iter().chain(requeue_marks(command, cluster));
+        about.marks.extend(marks.filter_map(|(mark, holds)| holds.then_some(mark)));
         if matches!(command, Command::Configure { .. }) {
             about.places = nodes().filter(|node| gone(node)).cloned().collect();
         }
@@ -563,6 +567,25 @@ fn describe_requeue(flags: RequeueFlags, about: &mut CommandView) {
 }
 
 const ESLURMD_PROLOG_FAILED: u32 = 4022;
+
+/// A new component of a hetjob shares the fate of the others.
+fn has_dependency(job: &Job, is_new: bool, cluster: &Cluster) -> bool {
+    let members = job.het.iter().filter(|_| is_new).flat_map(|het| &het.members);
+    members.filter_map(|id| cluster.job(*id)).chain([job]).any(|it| it.depends.is_some())
+}
+
+/// The marks of the settings that can requeue a job.
+fn requeue_marks(command: &Command, cluster: &Cluster) -> Vec<(&'static str, bool)> {
+    let settings = cluster.settings();
+    let forced = ("forced", settings.programs.has(flurm_model::prolog_flags::FORCE_REQUEUE));
+    let Command::BatchComplete { end, .. } = command.unwrapped().split_usage().0 else {
+        return vec![forced];
+    };
+    let code = (end.status >> 8 & 0xff) as usize;
+    let (again, holds) =
+        (settings.requeue_exit.contains(code), settings.requeue_exit_hold.contains(code));
+    vec![forced, ("requeue-exit", again || holds), ("hold", holds && !again)]
+}
 
 /// The outcomes that a batch completion permits.
 fn ends_of(end: &flurm_model::BatchEnd) -> Vec<&'static str> {

@@ -1,8 +1,12 @@
 //! Copies the effect of each committed command into the history, as plain data.
 
 use flurm_base::Time;
-use flurm_model::{Cluster, Command, Hold, Job, Limit, NodeAllocation, NodeAllocationState};
+use flurm_dbd::replication::Cursor;
+use flurm_model::{
+    Cluster, Command, Hold, Job, Limit, NodeAllocation, NodeAllocationState, OutboxAct, Queue,
+};
 
+use crate::preconditions::{ledger, outbox};
 use crate::world;
 use crate::world::evidence::node_state;
 use crate::world::evidence::{Commit, CommitKind, JobStatus, Share};
@@ -16,6 +20,19 @@ const JOBS_MAX: u64 = 1_000;
 /// Ends the recording, because a recovery or a discard takes decisions back.
 pub(crate) fn abandon() {
     world::with(|w| w.history.evidence.has_commits = false);
+}
+
+/// Checks the disks for what a command that has just committed relies on.
+pub(crate) fn check_preconditions(site: usize, command: &Command) {
+    if let Command::EpilogComplete { job, attempt, node, .. } = command {
+        world::with(|w| ledger::check_confirmation(w, node.as_str(), *job, *attempt));
+    } else if let Command::OfOutbox { act, .. } = command
+        && let OutboxAct::Trim { queue: Queue::Accounting, epoch, through } = **act
+        && let Some(cluster) = crate::cluster::current().filter(|_| site == 0)
+    {
+        let needed = cluster.stores().len().min(cluster.members().len()).div_ceil(2);
+        world::with(|w| outbox::check_trim(w, Cursor { epoch, sequence: through }, needed));
+    }
 }
 
 /// Records a command that `cluster` is the first replica to have applied.

@@ -13,6 +13,7 @@ use flurm_raft::{
 use flurm_rt::Env;
 use flurm_tla::LogEvent;
 
+use crate::preconditions::reads;
 use crate::steps::seen;
 
 /// Returns the term in which a member claims leadership.
@@ -38,6 +39,8 @@ pub(crate) fn applied_by(member: u64) -> Option<u64> {
 /// Wraps a member's log and records the calls to it.
 pub(crate) struct WatchedLog<E: Env> {
     member: u64,
+    /// The first member of its cluster.
+    first: u64,
     log: Arc<dyn OrderedLog<E>>,
 }
 
@@ -53,7 +56,7 @@ impl<E: Env> WatchedLog<E> {
         let held = Arc::downgrade(&log);
         let progress = Box::new(move || held.upgrade()?.status().applied);
         APPLIED.with_borrow_mut(|members| members.insert(member, progress));
-        Self { member, log }
+        Self { member, first: member + 1 - id, log }
     }
 
     /// Records a leadership claim of this member.
@@ -71,6 +74,7 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
             let answer = self.log.propose(command).await;
             if let Ok(reply) = &answer {
                 seen(LogEvent::Acknowledged { member: self.member, index: reply.index });
+                reads::note_acknowledgement(self.first, reply.index);
             }
             answer
         })
@@ -79,11 +83,15 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>> {
         self.note_belief(self.log.leader());
         let read = seen(LogEvent::Asked { member: self.member });
+        let needed = reads::begin(self.first);
         Box::pin(async move {
             let answer = self.log.read_barrier().await;
-            if let (Ok(index), Some(read)) = (&answer, read) {
+            if let Ok(index) = &answer
+                && (*index < needed || read.is_some())
+            {
                 let index = self.log.status().applied.unwrap_or(0).max(*index);
-                seen(LogEvent::Answered { member: self.member, read, index });
+                reads::check_answer(self.member, index, needed);
+                read.and_then(|read| seen(LogEvent::Answered { member: self.member, read, index }));
             }
             answer
         })

@@ -7,6 +7,9 @@ use flurm_model::Cluster;
 
 /// Restored replicas are compared with the others at every entry whose index is a multiple of this.
 const STRIDE: u64 = 8;
+/// The first replica to apply an entry whose index is a multiple of this is also restored from a snapshot,
+/// because most runs are too short to take one.
+const SNAPSHOT_STRIDE: u64 = 5 * STRIDE;
 /// Number of states that are kept for replicas that lag.
 const STATES_MAX: usize = 32;
 /// Jobs and nodes above which a state is too large to compare so often.
@@ -38,6 +41,9 @@ impl Restores {
         }
         let Some((first, known)) = self.states.get(&position) else {
             if own.nodes_from(RECORDS_MAX).next().is_none() {
+                if index.is_multiple_of(SNAPSHOT_STRIDE) {
+                    check_snapshot(own, &own.snapshot())?;
+                }
                 self.states.insert(position, (member, own.clone()));
             }
             if self.states.len() > STATES_MAX {

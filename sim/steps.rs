@@ -24,6 +24,7 @@ use flurm_tla::{
 
 use crate::cluster;
 use crate::leaders::WatchedLog;
+use crate::preconditions::raft::{self, ELECTION_BITS};
 use crate::replicas::{self, Stop};
 use crate::world::crash_point::Point;
 use crate::world::history::Content;
@@ -35,9 +36,6 @@ pub const NAME: &str = "step_is_allowed";
 
 /// File name prefix of `flurm_raft` log segments.
 const LOG_FILES: &str = "log-";
-
-/// A Raft term holds the epoch above this many bits.
-const ELECTION_BITS: u32 = 32;
 
 static SPEC: OnceLock<StepSpec> = OnceLock::new();
 
@@ -150,9 +148,14 @@ pub(crate) fn begin(keep: bool) {
     });
     let kept = keep.then(Kept::default);
     WATCH.set(Some(Watch { kept, ..Watch::default() }));
-    if keep {
-        witness::watch(|member, what| with_kept(|kept| kept.shown(member, what)).unwrap_or(()));
-    }
+    let mut groups: BTreeMap<u64, raft::Group> = BTreeMap::new();
+    witness::watch(move |member, what| {
+        if let Some(place) = world::current() {
+            let group = groups.entry(u64::from(place.machine.0) + 1 - member).or_default();
+            world::with(|w| group.check(w, place.machine, member, &what));
+        }
+        with_kept(|kept| kept.shown(member, what));
+    });
 }
 
 /// Stops checking and returns the result.
@@ -382,6 +385,7 @@ impl Watch {
         replicas::note(site, position, command.unwrapped());
         log.follow_discards(index, &command);
         world::evidence::fingerprint(bytes);
+        crate::commits::check_preconditions(site, command.unwrapped().split_usage().0);
         crate::commits::record(&command, replica.cluster());
         let look = match log.first.replace(member) == Some(member) {
             true => ScanScope::Touched,

@@ -14,7 +14,7 @@ const DAEMONS: [&str; 3] = ["controller", "node", "stepd"];
 
 /// The layers of the simulator with their modules. Each may import only from itself and earlier ones.
 const SIM_LAYERS: [(&str, &str); 5] = [
-    ("world", "engine heap marks site situation spec tripwire world"),
+    ("world", "engine heap inputs marks preconditions site situation spec tripwire world"),
     ("system", "cluster commits histories inspect leaders light replicas restores steps system"),
     ("workload", "branch fault workload"),
     ("oracle", "oracle reference"),

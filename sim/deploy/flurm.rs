@@ -15,7 +15,7 @@ use crate::fault::note_node_exit;
 use crate::light::Light;
 use crate::replicas;
 use crate::scenario::{Accounting, ConsensusMode, Scenario};
-use crate::site::{Accounts, Site};
+use crate::site::{Accounts, FIXED_SETTINGS, Site};
 use crate::steps::Tap;
 use crate::system::executable::SimExecutable;
 use crate::system::flurm::{
@@ -44,19 +44,7 @@ fn slurm_conf(scenario: &Scenario, cluster: &Cluster, site: usize) -> String {
     };
     line(format_args!("{}", controller_lines(cluster, site, scenario.cluster.by_name)));
     line(format_args!("SlurmctldPort={}", cluster.client_port));
-    for fixed in [
-        "SlurmUser=slurm",
-        "AuthType=auth/munge",
-        "StateSaveLocation=/var/lib/flurm",
-        "SlurmdSpoolDir=/var/spool/slurmd",
-        "SlurmdTimeout=30",
-        "KillWait=3",
-        "MinJobAge=1000000",
-        "ReturnToService=2",
-        "SelectType=select/cons_tres",
-        "SelectTypeParameters=CR_CPU_Memory",
-        "DefMemPerCPU=1",
-    ] {
+    for fixed in FIXED_SETTINGS {
         line(format_args!("{fixed}"));
     }
     for (store, key) in cluster.stores().into_iter().zip(["Host", "BackupHost"]) {
@@ -113,9 +101,13 @@ fn flurm_conf(scenario: &Scenario, cluster: &Cluster, rng: &mut Rng) -> String {
 fn install_machine_facts(machine: MachineId) {
     world::with(|w| {
         let (cpus, memory) = (w.machine(machine).cpus, w.machine(machine).memory_mib);
+        let node =
+            w.history.evidence.site.nodes.iter().find(|it| it.name == w.machine(machine).name);
+        let (cores, threads) = node.and_then(|it| it.layout()).unwrap_or((cpus.into(), 1));
         let mut cpuinfo = String::new();
-        for cpu in 0..cpus {
-            write!(cpuinfo, "processor\t: {cpu}\nphysical id\t: 0\ncore id\t: {cpu}\n\n")
+        for cpu in 0..u64::from(cpus) {
+            let (socket, core) = (cpu / threads / cores, cpu / threads % cores);
+            write!(cpuinfo, "processor\t: {cpu}\nphysical id\t: {socket}\ncore id\t: {core}\n\n")
                 .expect("writing to a string cannot fail");
         }
         let kib = memory * 1024;
@@ -144,6 +136,7 @@ fn record_site(scenario: &Scenario, cluster: &Cluster, conf: &str) {
     world::with(|w| {
         let evidence = &mut w.history.evidence;
         evidence.site = Site::parse(conf);
+        evidence.site.read_gres(&scenario.cluster.gres_conf);
         evidence.accounts = Accounts::parse(accounts.map_or("", String::as_str));
         evidence.has_commits =
             cluster.sites() == 1 && cluster.nodes.len() <= crate::commits::NODES_MAX;

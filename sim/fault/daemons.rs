@@ -9,12 +9,12 @@ use super::Act;
 use super::plan::Planner;
 use super::{Fault, Group, once_to_thrice, seconds};
 use crate::cluster::{self, CONTROLLER, Cluster, NODE};
+use crate::preconditions::ledger;
 use crate::spec::{CountRange, SpanRange};
 use crate::world::act::DaemonFault;
 use crate::world::net::{Link, LinkFault};
 use crate::world::{self, Event, MachineId, Nanos, SECOND};
 
-const LEDGERS: [&str; 2] = ["/var/spool/slurmd/ledger.a", "/var/spool/slurmd/ledger.b"];
 /// A copy of the ledger has at least this many bytes under its checksum.
 const LEDGER_BYTES_MIN: u64 = 32;
 
@@ -54,8 +54,10 @@ impl DaemonFault {
             }
             Self::FreezeSteps(machine) => freeze(cluster, machine, &["flurmstepd"], lasts),
             Self::DamageLedger(machine, draw) => {
-                let (path, bit) =
-                    (Path::new(LEDGERS[draw as usize % 2]), draw / 2 % (LEDGER_BYTES_MIN * 8));
+                let (path, bit) = (
+                    Path::new(ledger::FILES[draw as usize % 2]),
+                    draw / 2 % (LEDGER_BYTES_MIN * 8),
+                );
                 world::with(|w| w.machine_mut(machine).disk.rot(path, bit * 64));
                 Act::Node { machine, power: false }.happen(cluster, lasts);
             }

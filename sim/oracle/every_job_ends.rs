@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Oracle, last_listing, last_sightings, state};
-use crate::workload::is_het_follower;
+use crate::workload::{NEEDS_NO_PROCESS, is_het_follower};
 use crate::world::Nanos;
 use crate::world::history::{Effect, Gone, History, SeenJob};
 
@@ -106,6 +106,9 @@ impl Oracle for EveryJobEnds {
             .iter()
             .filter_map(|(_, effect)| match effect {
                 Effect::Gone(process, Gone::Ended(0)) if !process.left_behind => process.job,
+                Effect::Observed { what, value, .. } if what == NEEDS_NO_PROCESS => {
+                    (*value).try_into().ok()
+                }
                 _ => None,
             })
             .collect();

@@ -27,6 +27,9 @@ impl Oracle for ExitCodeIsReported {
                 last.insert(job, (*at, *status));
             }
         }
+        for job in history.values_of(crate::workload::NEEDS_NO_PROCESS) {
+            last.remove(&(job as u32));
+        }
         for (_, job) in last_sightings(history).into_values() {
             let failed = state::base(job.state) == state::FAILED && job.exit != KILLED;
             let Some((at, status)) = last.get(&job.job).filter(|_| failed) else { continue };

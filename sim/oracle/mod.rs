@@ -33,6 +33,7 @@ mod nothing_is_disturbed;
 mod only_idle_nodes_power_down;
 mod others_are_served;
 mod output_is_whole;
+mod preconditions;
 mod preemption_honours_grace_time;
 mod purging;
 mod queue_is_fair;
@@ -135,7 +136,10 @@ oracles! {
         + LocalWorkContinues,
     decisions::PermissionsHold + StartsAreJustified + VictimsAreNeeded + ChangesHaveCauses
         + LaunchesMatch + SignalsAreTimely + ExitStatusIsKept + WaitsAreJustified + PrioritiesMatch
-        + ListingsMatch + RecordsMatch,
+        + ListingsMatch + RecordsMatch + ConstraintsHold + ProcessesHaveAllocations + PurgesAreDue
+        + ViewsAgree,
+    preconditions::VotesAreSafe + CommitsAreDurable + ReadsAreCurrent + DeletionsAreCovered
+        + TrimsAreStored + LedgersAreDurable,
 }
 
 fn one<O: Oracle>(history: &History) -> Option<Violation> {

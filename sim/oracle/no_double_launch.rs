@@ -21,7 +21,13 @@ fn overlap(history: &History, job: u32, process: &JobProcess, other: &JobProcess
 
 /// Whether every request to requeue the job was answered before `at`.
 fn is_requeue_over(history: &History, job: u32, at: Nanos) -> bool {
-    let requeues = history.evidence.exchanges.iter().filter(|exchange| matches!(&exchange.request, flurm_wire::Message::RequestJobRequeue(it) if it.job.0.job_id == job));
+    let requeues = history.evidence.exchanges.iter().filter(|exchange| {
+        let flurm_wire::Message::RequestJobRequeue(request) = &exchange.request else {
+            return false;
+        };
+        let named = request.job_id_str.as_deref().and_then(|it| it.split('_').next()?.parse().ok());
+        named.unwrap_or(request.job.0.job_id) == job
+    });
     requeues.map(|exchange| exchange.answered()).max().is_some_and(|last| last < at)
 }
 

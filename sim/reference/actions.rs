@@ -1,7 +1,8 @@
 //! Classifies the clients' requests and their outcomes.
 
+use flurm_wire::messages::kill_flags;
 use flurm_wire::records::JobDesc;
-use flurm_wire::{Errno, INFINITE, Message, NO_VAL};
+use flurm_wire::{Errno, INFINITE, Message, StepId};
 
 use super::request::{array_tasks, sets_only_priority};
 use super::{Model, NEVER};
@@ -10,6 +11,9 @@ use crate::system::error_of;
 use crate::world::Nanos;
 use crate::world::evidence::{Evidence, Exchange, JobStatus};
 
+/// slurm.h, `JOB_REQUEUE_HOLD` and `JOB_SPECIAL_EXIT`.
+const REQUEUE_HOLDS: u32 = 1 << 11 | 1 << 12;
+const SIGNAL_FLAGS: u16 = kill_flags::BATCH | kill_flags::FULL_JOB;
 /// Replies of a controller that has not looked at the request.
 const REDIRECTIONS: [Errno; 5] = [
     Errno::ESLURM_IN_STANDBY_MODE,
@@ -85,21 +89,32 @@ pub(crate) struct JobAction<'h> {
     tasks: Vec<u32>,
 }
 
+fn has_no_filter(exchange: &Exchange) -> bool {
+    let given = crate::inputs::fields::set_in(&exchange.request, exchange.release);
+    given.iter().all(|field| ["jobs", "signal", "flags"].contains(field))
+}
+
 impl<'h> JobAction<'h> {
     pub(super) fn of(exchange: &'h Exchange) -> Option<Self> {
-        let kill = |signal, flags| match signal {
-            9 => Action::Cancel,
-            _ => Action::Signal { signal, flags },
+        let kill = |signal, flags| match (signal, flags) {
+            (9, 0) => Some(Action::Cancel),
+            (9, _) => None,
+            _ => Some(Action::Signal { signal, flags }).filter(|_| flags & !SIGNAL_FLAGS == 0),
         };
+        let is_plain = |id: StepId| id.sluid == 0;
         let (id, action) = match &exchange.request {
-            Message::RequestKillJob(it) => (it.sjob_id.as_deref()?, kill(it.signal, it.flags)),
-            Message::RequestKillJobs(it) if it.jobs.len() == 1 && it.user_id == NO_VAL => {
-                (it.jobs[0].as_str(), kill(it.signal, it.flags))
+            Message::RequestKillJob(it) if is_plain(it.step_id) && it.sibling.is_none() => {
+                (it.sjob_id.as_deref()?, kill(it.signal, it.flags)?)
             }
-            Message::RequestJobRequeue(it) => {
+            Message::RequestKillJobs(it) if it.jobs.len() == 1 && has_no_filter(exchange) => {
+                (it.jobs[0].as_str(), kill(it.signal, it.flags)?)
+            }
+            Message::RequestJobRequeue(it)
+                if is_plain(it.job.0) && it.flags & !REQUEUE_HOLDS == 0 =>
+            {
                 (it.job_id_str.as_deref()?, Action::Requeue { holds: it.flags != 0 })
             }
-            Message::RequestSuspend(it) => (
+            Message::RequestSuspend(it) if is_plain(it.job.0) => (
                 it.job_id_str.as_deref()?,
                 if it.op == 0 { Action::Suspend } else { Action::Resume },
             ),
@@ -151,13 +166,17 @@ impl<'h> Model<'h> {
 
 /// The time of the first change that the model does not follow.
 pub(super) fn followed_until(evidence: &Evidence) -> Nanos {
-    let is_unknown = |exchange: &&Exchange| match &exchange.request {
+    let is_unknown = |exchange: &&Exchange| {
+        match &exchange.request {
         Message::RequestKillJob(_)
         | Message::RequestKillJobs(_)
         | Message::RequestJobRequeue(_)
         | Message::RequestSuspend(_)
         | Message::RequestUpdateJob(_) => JobAction::of(exchange).is_none(),
-        Message::RequestUpdateNode(change) => change.features.is_some() || change.gres.is_some(),
+        Message::RequestCompleteJobAllocation(end) => evidence.exchanges.iter().any(|it| {
+matches!(&it.reply, Some((_, Message::ResponseSubmitBatchJob(it))) if it.step_id.job_id == end.job.0.job_id)
+}),
+Message::RequestUpdateNode(change) => change.features.is_some() || change.gres.is_some(),
         Message::RequestCreatePartition(_)
         | Message::RequestUpdatePartition(_)
         | Message::RequestDeletePartition(_)
@@ -167,14 +186,15 @@ pub(super) fn followed_until(evidence: &Evidence) -> Nanos {
         | Message::RequestCancelJobStep(_)
         | Message::RequestTopJob(_) => true,
         _ => false,
+    }
     };
     let request = evidence.exchanges.iter().filter(|it| it.may_have_effect()).find(is_unknown);
+    request.map_or(NEVER, |it| it.sent).min(edited_at(evidence))
+}
+
+pub(super) fn edited_at(evidence: &Evidence) -> Nanos {
     let edit = evidence.faults.iter().find(|fault| {
         matches!(fault.act, Act::Sick(Sickness::EditedFiles | Sickness::StaleFiles(_)))
     });
-    [request.map(|it| it.sent), edit.map(|it| it.at), evidence.altered_at]
-        .into_iter()
-        .flatten()
-        .min()
-        .unwrap_or(NEVER)
+    edit.map(|it| it.at).into_iter().chain(evidence.altered_at).min().unwrap_or(NEVER)
 }

@@ -1,6 +1,7 @@
 //! `--dependency` of sbatch(1).
 
-use super::job_state::{COMPLETED, PENDING};
+use super::job_state::{COMPLETED, PENDING, SPECIAL_EXIT};
+use super::request::array_tasks;
 use super::{Change, MINUTE, Model, Moment, Request, Timeline, Truth};
 use crate::world::SECOND;
 use crate::world::evidence::JobStatus;
@@ -14,11 +15,34 @@ impl Model<'_> {
         task: Option<u32>,
         at: Moment,
     ) -> Truth {
-        let list = request.dependency();
+        self.evaluate(status, request.dependency(), task, at, || {
+            self.is_single(status, request, at)
+        })
+    }
+
+    /// The same for a job that the model does not cover, which leaves `singleton` open.
+    pub(crate) fn conditions_met(
+        &self,
+        status: &JobStatus,
+        list: &str,
+        task: Option<u32>,
+        at: Moment,
+    ) -> Truth {
+        self.evaluate(status, list, task, at, || Truth::Maybe)
+    }
+
+    fn evaluate(
+        &self,
+        status: &JobStatus,
+        list: &str,
+        task: Option<u32>,
+        at: Moment,
+        is_single: impl Fn() -> Truth + Copy,
+    ) -> Truth {
         let terms = list.split_terminator([',', '?']).flat_map(|term| {
             let (kind, targets) = term.split_once(':').unwrap_or((term, ""));
             targets.split(':').map(move |target| match kind {
-                "singleton" => self.is_single(status, request, at),
+                "singleton" => is_single(),
                 _ => self.term(status, (kind, target), task, at).unwrap_or(Truth::Maybe),
             })
         });
@@ -43,7 +67,8 @@ impl Model<'_> {
         let is_gone = |job: &Timeline<'_>| job.purged.is_some_and(|index| index < submitted);
         (!records.iter().any(|(job, _)| is_gone(job))).then_some(())?;
         // A pending task that is cancelled may leave no record.
-        let requested = self.submissions.get(&target)?.versions[0].1.as_ref()?.tasks.len();
+        let array = self.submissions.get(&target)?.desc.array_inx.as_deref();
+        let requested = array_tasks(array.unwrap_or_default())?.0.len();
         let is_whole = records.iter().map(|(_, it)| it.tasks.len()).sum::<usize>() == requested;
         if kind == "aftercorr" {
             let task = task?;
@@ -56,6 +81,9 @@ impl Model<'_> {
                     let is_due = delay == 0 || !self.has_true_clocks || due <= at.now + SECOND;
                     status.base() != PENDING && is_due
                 }
+                ("afternotok", status) if status.state & SPECIAL_EXIT != 0 => true,
+                // `IS_JOB_COMPLETED`: the target's epilogs must have ended.
+                (_, status) if status.is_completing() => false,
                 ("afterany", status) => status.is_finished(),
                 ("afternotok", status) => status.base() > COMPLETED,
                 (_, status) => status.base() == COMPLETED,
@@ -63,7 +91,12 @@ impl Model<'_> {
             let ever = |late| job.until(at).iter().any(|change| holds(change, late));
             Truth::of(ever(0), ever(2 * SECOND) && last.restarts == 0 && !last.is_completing())
         });
+        let is_special = |change: &Change<'_>| change.after.state & SPECIAL_EXIT != 0;
         let verdict = match kind {
+            // A special exit meets it, although the job has not ended.
+            "afternotok" if records.iter().any(|(job, _)| job.until(at).iter().any(is_special)) => {
+                verdicts.max()?.min(Truth::Maybe)
+            }
             "afternotok" => {
                 let all_ended = self.term(own, ("afterany", &target.to_string()), task, at)?;
                 if is_whole { verdicts.max()?.min(all_ended) } else { all_ended }

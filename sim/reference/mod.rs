@@ -66,7 +66,7 @@ pub(crate) struct Model<'h> {
     pub(crate) evidence: &'h Evidence,
     pub(crate) site: &'h Site,
     pub(crate) jobs: BTreeMap<u32, Timeline<'h>>,
-    pub(crate) submissions: BTreeMap<u32, Submission>,
+    pub(crate) submissions: BTreeMap<u32, Submission<'h>>,
     pub(crate) actions: Vec<JobAction<'h>>,
     pub(crate) reservations: Vec<Reservation>,
     /// When a client first asked for a change that the model does not follow.
@@ -98,6 +98,11 @@ impl<'h> Model<'h> {
         model.read_reservations();
         model.read_updates();
         Some(model)
+    }
+
+    /// When slurm.conf was first edited.
+    pub(crate) fn edited_at(&self) -> Nanos {
+        actions::edited_at(self.evidence)
     }
 
     /// The time in which an undisturbed cluster reacts to an event.

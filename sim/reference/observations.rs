@@ -97,15 +97,22 @@ impl<'h> Model<'h> {
         failure.map_or(Ok(()), Err)
     }
 
-    /// The prompt replies to requests during which nothing was committed.
+    /// Those of [`Self::prompt_replies`] from while the model follows the run.
     pub(crate) fn quiet_replies(
+        &self,
+    ) -> impl Iterator<Item = (&'h Exchange, &'h Message, Moment)> {
+        self.prompt_replies().filter(|(.., at)| at.now < self.followed_until)
+    }
+
+    /// The prompt replies to requests during which nothing was committed.
+    pub(crate) fn prompt_replies(
         &self,
     ) -> impl Iterator<Item = (&'h Exchange, &'h Message, Moment)> {
         self.evidence.exchanges.iter().filter_map(|exchange| {
             let (answered, reply) = exchange.reply.as_ref()?;
             let (from, to) = (self.moment(exchange.sent), self.moment(*answered));
             let is_quiet = from.commits == to.commits && to.now - from.now < SECOND / 4;
-            (is_quiet && to.now < self.followed_until).then_some((exchange, reply, to))
+            is_quiet.then_some((exchange, reply, to))
         })
     }
 

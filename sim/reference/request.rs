@@ -53,13 +53,15 @@ pub(crate) struct Request {
 }
 
 /// An accepted submission.
-pub(crate) struct Submission {
+pub(crate) struct Submission<'h> {
+    /// As it was submitted.
+    pub(crate) desc: &'h JobDesc,
     pub(crate) owner: u32,
     /// The request from each time on.
     pub(crate) versions: Vec<(Nanos, Option<Request>)>,
 }
 
-impl Submission {
+impl Submission<'_> {
     pub(crate) fn at(&self, now: Nanos) -> Option<&Request> {
         self.versions.iter().rfind(|(from, _)| *from <= now)?.1.as_ref()
     }
@@ -275,13 +277,14 @@ impl Request {
 }
 
 /// The acknowledged batch submissions, by job ID.
-pub(super) fn submissions(history: &History) -> BTreeMap<u32, Submission> {
+pub(super) fn submissions(history: &History) -> BTreeMap<u32, Submission<'_>> {
     let mut submissions = BTreeMap::new();
     for exchange in &history.evidence.exchanges {
         if let Message::RequestSubmitBatchJob(desc) = &exchange.request
             && let Some((_, Message::ResponseSubmitBatchJob(reply))) = &exchange.reply
         {
             submissions.entry(reply.step_id.job_id).or_insert_with(|| Submission {
+                desc,
                 owner: desc.user_id,
                 versions: vec![(0, Request::submitted(history, desc, exchange.release))],
             });

@@ -18,6 +18,7 @@ pub(crate) mod job_state {
     pub(crate) const TIMEOUT: u32 = 6;
     pub(crate) const PREEMPTED: u32 = 8;
     pub(crate) const DEADLINE: u32 = 10;
+    pub(crate) const SPECIAL_EXIT: u32 = 1 << 12;
     pub(crate) const COMPLETING: u32 = 1 << 15;
 }
 

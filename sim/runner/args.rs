@@ -213,6 +213,7 @@ impl Args {
         let mut scenarios = Vec::new();
         for path in found {
             let mut scenario = Scenario::load(&path)?;
+            scenario.expect.planted.take_if(|_| super::is_unplanted());
             if let Some(world) = self.world {
                 scenario.cluster.consensus = world;
             }

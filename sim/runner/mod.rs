@@ -91,6 +91,13 @@ impl From<Exit> for ExitCode {
     }
 }
 
+/// The environment variable that makes negative scenarios ordinary ones, without their bugs.
+const UNPLANTED: &str = "FLURM_UNPLANTED";
+
+fn is_unplanted() -> bool {
+    std::env::var_os(UNPLANTED).is_some_and(|value| !value.is_empty())
+}
+
 /// Runs one seed on a new thread, so that no thread-local state leaks between seeds.
 pub(crate) fn run_fresh(engine: Engine, scenario: &Scenario, seed: u64, keep: Keep) -> Outcome {
     run_fresh_until(engine, scenario, seed, keep, None)
@@ -175,6 +182,9 @@ fn only_scenario(args: &Args) -> Result<(PathBuf, Scenario), String> {
 /// Returns the scenario file with the explicit plan of `seed` and the `--world` override.
 fn written_out(args: &Args, path: &std::path::Path, seed: u64) -> Result<toml::Table, String> {
     let mut table = explicit(&file::read(path)?, seed)?;
+    if let Some(toml::Value::Table(expect)) = table.get_mut("expect").filter(|_| is_unplanted()) {
+        expect.remove("planted");
+    }
     if let Some(world) = args.world {
         let cluster = table.entry("cluster").or_insert_with(|| toml::Table::new().into());
         let cluster = cluster.as_table_mut().ok_or("`cluster` is not a table")?;

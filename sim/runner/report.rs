@@ -19,7 +19,10 @@ pub(super) fn replay_command(path: &Path, seed: u64, how: &str) -> String {
     let at = path.display().to_string();
     let is_plain = at.chars().all(|c| c.is_alphanumeric() || "/._-+".contains(c));
     let at = if is_plain { at } else { format!("'{}'", at.replace('\'', "'\\''")) };
-    format!("ci/replay {at} {seed} --engine {how}")
+    let lacks_bug =
+        super::is_unplanted() && Scenario::load(path).is_ok_and(|it| it.expect.planted.is_some());
+    let variable = if lacks_bug { format!("{}=1 ", super::UNPLANTED) } else { String::new() };
+    format!("{variable}ci/replay {at} {seed} --engine {how}")
 }
 
 /// Result of one scenario.

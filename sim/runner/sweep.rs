@@ -14,7 +14,7 @@ use super::state::{Progress, State};
 use super::tally::Tally;
 use super::{Exit, compare, corpus, file, run_fresh};
 use crate::marks;
-use crate::run::{ENGINES_DIFFER, Keep, Outcome};
+use crate::run::{ENGINES_DIFFER, Failure, Keep, Outcome};
 use crate::scenario::Scenario;
 
 /// Failures of each kind that are printed in full.
@@ -368,7 +368,14 @@ impl<'a> Sweep<'a> {
         Ok(exit)
     }
 
-    /// Runs a negative scenario: `caught_by` must catch its planted bug within `within_seeds`.
+    fn run_without_bug(&self, scenario: &Scenario, seed: u64) -> Option<Failure> {
+        let mut sound = scenario.clone();
+        sound.expect.planted = None;
+        run_fresh(self.args.engine, &sound, seed, Keep::default()).failure
+    }
+
+    /// Runs a negative scenario: `caught_by` must catch its planted bug within `within_seeds`, in a seed
+    /// that passes without the bug.
     fn run_negative(&mut self, path: &Path, scenario: &Scenario) -> Result<Exit, String> {
         let oracle = scenario.expect.caught_by.as_deref().unwrap_or("");
         let bug = scenario.expect.planted.as_deref().unwrap_or("");
@@ -405,6 +412,16 @@ impl<'a> Sweep<'a> {
             println!("{}: `{bug}` not caught by {action} of Step.tla", path.display());
             self.verdicts.push(verdict.ends("missed", Exit::Missed));
             return Ok(Exit::Missed);
+        }
+        if let Some(failure) = self.run_without_bug(scenario, failed.seed) {
+            let replay = report::replay_command(path, failed.seed, &self.engine());
+            println!(
+                "{}: `{bug}` not caught by the seed, which fails without it: {failure}",
+                path.display()
+            );
+            println!("    {}=1 {replay}", super::UNPLANTED);
+            self.verdicts.push(verdict.ends("failed", Exit::Oracle));
+            return Ok(Exit::Oracle);
         }
         self.verdicts.push(verdict.ends("caught", Exit::Fine));
         Ok(Exit::Fine)

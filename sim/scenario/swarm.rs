@@ -7,7 +7,8 @@ use flurm_base::Rng;
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::Scenario;
+use super::{CountRange, Scenario};
+use crate::inputs::settings;
 
 /// The key of the feature tables.
 pub(super) const KEY: &str = "feature";
@@ -38,6 +39,8 @@ struct Feature {
     /// Earlier features of which none may be enabled.
     #[serde(default)]
     excludes: Vec<String>,
+    /// The number of honoured settings that it draws.
+    settings: Option<CountRange>,
     /// The keys that it adds to the scenario.
     #[serde(flatten)]
     keys: Table,
@@ -76,6 +79,26 @@ fn merge(into: &mut Table, from: &Table) {
             (Some(Value::Array(into)), Value::Array(from)) => into.extend(from.iter().cloned()),
             _ => drop(into.insert(key.clone(), value.clone())),
         }
+    }
+}
+
+/// Adds drawn settings to the table `cluster`.
+fn add_settings(cluster: &mut Table, count: u64, rng: &mut Rng) {
+    let keys = [("slurm.conf", "conf"), ("flurm.conf", "flurm_conf"), ("gres.conf", "gres_conf")];
+    let lines = |key| {
+        cluster.get(key).and_then(|it: &Value| it.clone().try_into().ok()).unwrap_or_default()
+    };
+    let mut files: settings::Files = keys.map(|(file, key)| (file.to_owned(), lines(key))).into();
+    settings::draw(&mut files, count, rng);
+    for (file, lines) in files {
+        let added = match keys.iter().find(|(it, _)| *it == file) {
+            Some((_, key)) => {
+                cluster.insert((*key).into(), lines.into());
+                continue;
+            }
+            None => Table::from_iter([(file, (lines.join("\n") + "\n").into())]),
+        };
+        merge(cluster, &Table::from_iter([("files".to_owned(), added.into())]));
     }
 }
 
@@ -156,7 +179,13 @@ impl Swarm {
     pub(crate) fn draw(&self, seed: u64) -> Option<(Vec<&str>, Table)> {
         let parts = self.0.as_ref()?;
         let features = parts.draw(seed);
-        Some((features.iter().map(|it| it.name.as_str()).collect(), parts.merged(&features)))
+        let mut table = parts.merged(&features);
+        let mut rng = Rng::from_seed(crate::branch::parent(seed)).child("settings");
+        let count = features.iter().filter_map(|it| it.settings).map(|it| it.draw(&mut rng)).sum();
+        if let Some(Value::Table(cluster)) = table.get_mut("cluster").filter(|_| count > 0) {
+            add_settings(cluster, count, &mut rng);
+        }
+        Some((features.iter().map(|it| it.name.as_str()).collect(), table))
     }
 }
 

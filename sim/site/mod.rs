@@ -10,6 +10,21 @@ pub(crate) use self::accounts::{Accounts, Role, user_name};
 use crate::world::Nanos;
 use crate::world::evidence::MINUTE;
 
+/// The lines of every slurm.conf. Those of a scenario follow them, and so prevail.
+pub(crate) const FIXED_SETTINGS: [&str; 11] = [
+    "SlurmUser=slurm",
+    "AuthType=auth/munge",
+    "StateSaveLocation=/var/lib/flurm",
+    "SlurmdSpoolDir=/var/spool/slurmd",
+    "SlurmdTimeout=30",
+    "KillWait=3",
+    "MinJobAge=1000000",
+    "ReturnToService=2",
+    "SelectType=select/cons_tres",
+    "SelectTypeParameters=CR_CPU_Memory",
+    "DefMemPerCPU=1",
+];
+
 /// Keys that the model follows, or that change none of its rules.
 const FOLLOWED: &str = "ClusterName JobFileAppend SlurmctldHost SlurmctldPort SlurmUser AuthType \
     AuthAltTypes AuthAltParameters CredType StateSaveLocation SlurmdSpoolDir SlurmdTimeout KillWait \
@@ -91,6 +106,17 @@ pub(crate) struct Node {
     pub(crate) options: Options,
 }
 
+impl Node {
+    /// Its cores per socket and threads per core, if slurm.conf has counts that add up to its CPUs.
+    pub(crate) fn layout(&self) -> Option<(u64, u64)> {
+        let (sockets, cores) =
+            (self.options.number("Sockets")?, self.options.number("CoresPerSocket")?);
+        let threads = self.options.number("ThreadsPerCore").unwrap_or(1);
+        let has_boards = self.options.number("SocketsPerBoard").is_some();
+        (sockets * cores * threads == self.size[0] && !has_boards).then_some((cores, threads))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Partition {
     pub(crate) name: String,
@@ -105,6 +131,8 @@ pub(crate) struct Site {
     pub(crate) options: Options,
     pub(crate) nodes: Vec<Node>,
     pub(crate) partitions: Vec<Partition>,
+    /// The `Cores` of each GPU of a node, if each has a line with a range.
+    pub(crate) gpu_cores: Vec<std::ops::RangeInclusive<u64>>,
 }
 
 fn coverage_of(word: &str, [followed, placement]: &[BTreeSet<&str>; 2]) -> Coverage {
@@ -112,7 +140,9 @@ fn coverage_of(word: &str, [followed, placement]: &[BTreeSet<&str>; 2]) -> Cover
     let is_in = |list: &BTreeSet<&str>| list.contains(key) || list.contains(word);
     let is_time = matches!(key, "MaxTime" | "DefaultTime" | "PriorityMaxAge");
     let is_typed = key == "Gres" && value.split(',').any(|it| it.matches(':').count() != 1);
-    if is_time && value.contains([':', '-']) {
+    let is_followed = |it| ["associations", "limits", "qos", "safe"].contains(&it);
+    let enforces_others = key == "AccountingStorageEnforce" && !value.split(',').all(is_followed);
+    if enforces_others || is_time && value.contains([':', '-']) {
         Coverage::Permissions
     } else if is_in(followed) && !is_typed {
         Coverage::Queue
@@ -146,6 +176,16 @@ impl Site {
                 site.options.extend(line.split(' '));
             }
         }
+        let private =
+            site.options.text("PrivateData").split_terminator(',').map(|word| match word {
+                "all" => {
+                    "jobs,nodes,partitions,reservations,usage,users,accounts,events".to_owned()
+                }
+                "usage" => word.to_owned(),
+                _ => format!("{}s", word.trim_end_matches('s')),
+            });
+        let private = private.collect::<Vec<_>>().join(",");
+        site.options.0.insert("PrivateData".into(), private);
         let mut defaults = Options::default();
         for line in partitions {
             let mut options = defaults.clone();
@@ -160,6 +200,18 @@ impl Site {
             site.partitions.push(Partition { name, nodes, tier, options });
         }
         site
+    }
+
+    pub(crate) fn read_gres(&mut self, lines: &[String]) {
+        let cores = |line: &String| {
+            let range = line.split(' ').find_map(|word| word.strip_prefix("Cores="))?;
+            let (first, last) = range.split_once('-')?;
+            Some(first.parse().ok()?..=last.parse().ok()?)
+        };
+        if lines.iter().any(|line| line.contains(" Flags=")) {
+            self.coverage = Coverage::Permissions;
+        }
+        self.gpu_cores = lines.iter().filter_map(cores).collect();
     }
 
     /// The positions of the nodes of a hostlist.
@@ -197,7 +249,10 @@ impl Site {
 
     /// Whether jobs may be allocated the same CPUs.
     pub(crate) fn shares_cpus(&self) -> bool {
-        let is_shared = |it: &Partition| !it.options.text("OverSubscribe").is_empty();
+        let is_shared = |it: &Partition| {
+            !it.options.text("OverSubscribe").is_empty()
+                || ["SUSPEND", "ON"].contains(&it.options.text("PreemptMode"))
+        };
         self.options.has("PreemptMode", "GANG") || self.partitions.iter().any(is_shared)
     }
 

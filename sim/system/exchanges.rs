@@ -1,19 +1,23 @@
 //! Records the clients' requests to controllers, and the replies, for the reference model.
 
-use flurm_wire::{Message, Release, frame};
+use flurm_wire::{Message, frame};
 
 use crate::world;
 use crate::world::evidence::Exchange;
 
 /// Records a request of the current process, and returns its index. The periodic listings of root
 /// are left out: the history has them in a shorter form.
-pub(super) fn begin(bytes: &[u8], release: Release) -> Option<usize> {
+pub(super) fn begin(bytes: &[u8]) -> Option<usize> {
     let process = world::current()?.process;
-    let request = frame::split(bytes.get(frame::LENGTH_BYTES..)?).ok()?.message().ok()?;
+    let frame = frame::split(bytes.get(frame::LENGTH_BYTES..)?).ok()?;
+    let (release, request) = (frame.header.release, frame.message().ok()?);
     world::with(|w| {
         let (uid, sent) = (w.processes.get(process)?.uid, w.now());
-        let is_listing =
-            matches!(request, Message::RequestJobInfo(_) | Message::RequestNodeInfo(_));
+        let is_listing = match &request {
+            Message::RequestJobInfo(it) => it.show_flags == 1,
+            Message::RequestNodeInfo(it) => it.show_flags == 1,
+            _ => false,
+        };
         let exchanges = &mut w.history.evidence.exchanges;
         (uid != 0 || !is_listing).then(|| {
             exchanges.push(Exchange { uid, release, sent, request, reply: None });

@@ -62,6 +62,9 @@ pub(crate) struct SlurmClient<E: Env> {
     pub(super) next: usize,
     pub(super) release: Release,
     pub(super) uid: u32,
+    /// The last listings with their times, which `squeue --iterate` and `sinfo --iterate` keep.
+    jobs: (UnixTime, Vec<SeenJob>),
+    nodes: (UnixTime, Vec<SeenNode>),
 }
 
 /// The addresses of a site's controllers.
@@ -86,7 +89,8 @@ impl<E: Env> SlurmClient<E> {
     /// Creates a client. `number` selects its Slurm release and its first controller.
     pub(crate) fn new(env: E, number: u32, uid: u32) -> Self {
         let release = super::release_of_client(number);
-        Self { env, addrs: controllers_of(0), next: number as usize, release, uid }
+        let (jobs, nodes) = Default::default();
+        Self { env, addrs: controllers_of(0), next: number as usize, release, uid, jobs, nodes }
     }
 
     pub(super) async fn frame(&self, message: &Message) -> Option<Vec<u8>> {
@@ -107,7 +111,7 @@ impl<E: Env> SlurmClient<E> {
 
     /// Sends a frame to a controller and waits for its reply.
     pub(super) async fn call(&self, at: usize, bytes: &[u8]) -> Option<Message> {
-        let exchange = super::exchanges::begin(bytes, self.release);
+        let exchange = super::exchanges::begin(bytes);
         let reply = self.call_addr(self.addrs[at % self.addrs.len()], bytes).await?;
         if let Some(exchange) = exchange {
             super::exchanges::end(exchange, &reply);
@@ -375,35 +379,46 @@ impl<E: Env> SlurmClient<E> {
 
     async fn read_jobs(&mut self) -> Response<Vec<SeenJob>> {
         let request =
-            JobInfoRequest { last_update: UnixTime(0), show_flags: 1, job_ids: List::default() };
+            JobInfoRequest { last_update: self.jobs.0, show_flags: 1, job_ids: List::default() };
         match self.ask(&Message::RequestJobInfo(request)).await {
             Some(Message::ResponseJobInfo(listing)) => {
-                Response::Answer(listing.jobs.iter().map(seen).collect())
+                self.jobs = (listing.last_update, listing.jobs.iter().map(seen).collect());
+                Response::Answer(self.jobs.1.clone())
             }
+            Some(reply) if is_unchanged(&reply) => Response::Answer(self.jobs.1.clone()),
             Some(reply) => error_of(&reply).map_or(Response::Nothing, Response::Refused),
             None => Response::Nothing,
         }
     }
 
     async fn read_nodes(&mut self) -> Response<Vec<SeenNode>> {
-        let request = InfoRequest { last_update: UnixTime(0), show_flags: 1 };
+        let request = InfoRequest { last_update: self.nodes.0, show_flags: 1 };
         match self.ask(&Message::RequestNodeInfo(request)).await {
             Some(Message::ResponseNodeInfo(listing)) => {
                 let seen = |node: &flurm_wire::records::NodeInfo| SeenNode {
                     name: node.name.clone().unwrap_or_default().into(),
                     state: node.node_state,
                 };
-                Response::Answer(listing.nodes.iter().map(seen).collect())
+                self.nodes = (listing.last_update, listing.nodes.iter().map(seen).collect());
+                Response::Answer(self.nodes.1.clone())
             }
+            Some(reply) if is_unchanged(&reply) => Response::Answer(self.nodes.1.clone()),
             Some(reply) => error_of(&reply).map_or(Response::Nothing, Response::Refused),
             None => Response::Nothing,
         }
     }
 }
 
+fn is_unchanged(reply: &Message) -> bool {
+    error_of(reply) == Some(Errno::SLURM_NO_CHANGE_IN_DATA.0)
+}
+
 fn submitted(reply: Option<Message>) -> Response<u32> {
     match reply {
         Some(Message::ResponseSubmitBatchJob(answer)) => Response::Answer(answer.step_id.job_id),
+        Some(Message::ResponseHetJobAllocation(mut all)) if !all.components.is_empty() => {
+            submitted(Some(Message::ResponseResourceAllocation(Box::new(all.components.remove(0)))))
+        }
         Some(Message::ResponseResourceAllocation(answer)) => {
             let id = if answer.job_id == 0 { answer.step_id.job_id } else { answer.job_id };
             Response::Answer(id)
@@ -428,6 +443,7 @@ impl<E: Env> ClientApi for SlurmClient<E> {
 
     fn select_site(&mut self, site: usize) {
         self.addrs = controllers_of(site);
+        (self.jobs, self.nodes) = Default::default();
     }
 
     fn request<'a>(&'a mut self, message: &'a Message) -> ClientFuture<'a, Option<Message>> {
@@ -558,7 +574,7 @@ fn seen(job: &flurm_wire::records::JobInfo) -> SeenJob {
             .map_or_else(|| format!("reason {}", job.state_reason), String::from),
         nodes: job.nodes.clone().unwrap_or_default().into(),
         exit: job.exit_code,
-        lasts_s: between(job.start_time.0, job.end_time.0),
+        lasts_s: if job.start_time.0 == 0 { 0 } else { between(job.start_time.0, job.end_time.0) },
         notice_s: preempted.map(|preempted| between(preempted, job.end_time.0)),
         unconfirmed: unconfirmed_nodes(job).unwrap_or_default(),
     }

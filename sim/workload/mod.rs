@@ -86,6 +86,10 @@ pub(crate) const FLOOD_ANSWERED: &str = "flood answered";
 /// Observation that a submission can finish without a process and without a cancellation, as an
 /// allocation or a job with a dependency or a deadline can.
 pub(crate) const MAY_END_UNSTARTED: &str = "may end unstarted";
+/// Observation of a job that may be COMPLETED although none of its processes has exited.
+pub(crate) const NEEDS_NO_PROCESS: &str = "needs no process";
+/// Observation that a job may be listed under another name than its key.
+pub(crate) const RENAMED: &str = "renamed";
 /// Observation that several submissions have this name.
 pub(crate) const SHARED_NAME: &str = "shared name";
 
@@ -196,7 +200,9 @@ kinds! {
     "shrink_job" => policy::ShrinkJob,
     "submit_wide" => policy::SubmitWide,
     "cancel_tasks" => policy::CancelTasks,
-    "submit_varied" => policy::SubmitVaried,
+    "draw_requests" => services::Scripted<services::DrawRequests>,
+    // Alias of `draw_requests`.
+    "submit_varied" => services::Scripted<services::DrawRequests>,
     "submit_across_switches" => policy::SubmitAcrossSwitches,
     "submit_expedited" => policy::SubmitExpedited,
     "submit_stream" => policy::SubmitStream,

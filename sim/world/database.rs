@@ -69,6 +69,7 @@ impl Database for SimDatabase {
             }
             with(|w| {
                 trouble::writing(w, machine, true)?;
+                crate::preconditions::outbox::note_commit(w, machine, &mut tables);
                 *w.machine_mut(machine).disk.database(&self.path) = tables;
                 let (now, lane) = (w.now(), w.machine(machine).name.clone());
                 let words = || (lane, format!("commit {}", self.path.display()));

@@ -81,6 +81,10 @@ pub struct Disk {
     /// The last process to lock each directory, and whether it still has the lock.
     locks: BTreeMap<Inode, (ProcKey, Weak<()>)>,
     databases: BTreeMap<PathBuf, Memory>,
+    /// How often it was emptied.
+    pub(crate) wipes: u32,
+    /// How many bits were flipped.
+    pub(crate) damages: u32,
 }
 
 impl Default for Disk {
@@ -89,7 +93,17 @@ impl Default for Disk {
         let item = Item { body: Body::Directory(Directory::default()), owner: (0, 0) };
         let items = BTreeMap::from([(root, item)]);
         let (locks, databases) = Default::default();
-        Self { items, root, next: 1, capacity: u64::MAX, used: 0, locks, databases }
+        Self {
+            items,
+            root,
+            next: 1,
+            capacity: u64::MAX,
+            used: 0,
+            locks,
+            databases,
+            wipes: 0,
+            damages: 0,
+        }
     }
 }
 
@@ -474,6 +488,7 @@ impl Disk {
 
     /// Durably deletes a top-level directory and its contents.
     pub fn wipe_below(&mut self, dir: &Path) {
+        self.wipes += 1;
         self.databases.retain(|path, _| !path.starts_with(dir));
         let root = self.root;
         for name in steps(dir).unwrap_or_default().into_iter().take(1) {
@@ -488,14 +503,40 @@ impl Disk {
 
     /// Whether the content of all files whose names start with `prefix` is durable.
     pub fn is_durable(&self, prefix: &str) -> bool {
-        let dirs = self.items.values().filter_map(|item| match &item.body {
-            Body::Directory(dir) => Some(&dir.cache),
-            Body::File(_) => None,
-        });
-        let mut named = dirs.flatten().filter(|(name, _)| name.starts_with(prefix));
+        let files = self.directories().flat_map(|dir| &dir.cache);
+        let mut named = files.filter(|(name, _)| name.starts_with(prefix));
         named.all(|(_, inode)| match &self.items[inode].body {
             Body::File(content) => content.cache == content.durable,
             Body::Directory(_) => true,
+        })
+    }
+
+    /// Whether a power loss would leave the selected files as they are, with their names.
+    pub(crate) fn is_synced(&self, is_selected: impl Fn(&str) -> bool) -> bool {
+        self.directories().all(|dir| {
+            dir.cache.iter().filter(|(name, _)| is_selected(name)).all(|(name, inode)| {
+                let Body::File(it) = &self.items[inode].body else { return true };
+                let is_written = !it.forgotten || it.cache == it.durable;
+                dir.durable.get(name) == Some(inode)
+                    && it.dirty.is_empty()
+                    && !it.len_dirty
+                    && is_written
+            })
+        })
+    }
+
+    /// What a power loss is sure to leave of the first file with this name in any directory.
+    pub(crate) fn durable(&self, name: &str) -> Option<&[u8]> {
+        match &self.items.get(self.directories().find_map(|dir| dir.durable.get(name))?)?.body {
+            Body::File(content) => Some(&content.durable),
+            Body::Directory(_) => None,
+        }
+    }
+
+    fn directories(&self) -> impl Iterator<Item = &Directory> {
+        self.items.values().filter_map(|item| match &item.body {
+            Body::Directory(dir) => Some(dir),
+            Body::File(_) => None,
         })
     }
 
@@ -523,6 +564,7 @@ impl Disk {
         if let Some(byte) = Arc::make_mut(&mut content.cache).get_mut(at) {
             *byte ^= mask;
         }
+        self.damages += 1;
         true
     }
 

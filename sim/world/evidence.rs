@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use flurm_dbd::replication::Cursor;
 use flurm_wire::dbd::JobRecord;
 use flurm_wire::{Message, Release};
 
@@ -36,6 +37,11 @@ pub(crate) mod node_state {
         state & DRAIN != 0 && state & AWAITS_BOOT != 0
     }
 
+    /// Whether the node is DOWN or drained.
+    pub(crate) fn is_closed(state: u32) -> bool {
+        state & 0xf == DOWN || state & DRAIN != 0
+    }
+
     /// Whether the node is IDLE, ALLOCATED or MIXED, with no flag that keeps jobs away.
     pub(crate) fn is_in_service(state: u32) -> bool {
         matches!(state & !(COMPLETING | INFORMATIVE), 2 | 3 | 5)
@@ -52,6 +58,8 @@ pub(crate) struct Evidence {
     pub(crate) commits: Vec<Commit>,
     pub(crate) exchanges: Vec<Exchange>,
     pub(crate) scripts: BTreeMap<ProcKey, Script>,
+    /// The prologs and epilogs that have run to their end.
+    pub(crate) programs: Vec<ProgramRun>,
     /// The faults that were injected, each with its actual time.
     pub(crate) faults: Vec<Planned>,
     /// When a daemon exited or was killed, or a machine lost power.
@@ -69,6 +77,32 @@ pub(crate) struct Evidence {
     pub(crate) has_drawn_knobs: bool,
     /// Hash of all commands and replies, if it is wanted.
     pub(crate) fingerprint: Option<Content>,
+    /// The acts whose preconditions did not hold.
+    pub(crate) breaches: Vec<Breach>,
+    /// The furthest cursor that the store of each machine has had.
+    pub(crate) store_cursors: BTreeMap<MachineId, Cursor>,
+    /// The newest acknowledged log index, by each cluster's first member.
+    pub(crate) acknowledged: BTreeMap<u64, u64>,
+    /// Whether a recovery or an import has begun another log.
+    pub(crate) has_lost_entries: bool,
+}
+
+/// A kind of act with a precondition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    Vote,
+    Commit,
+    Read,
+    Deletion,
+    Trim,
+    Ledger,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Breach {
+    pub(crate) rule: Rule,
+    pub(crate) at: Nanos,
+    pub(crate) text: String,
 }
 
 impl Evidence {
@@ -156,20 +190,35 @@ pub(crate) struct Share {
     pub(crate) is_freed: bool,
 }
 
+/// One run of a prolog or an epilog.
+#[derive(Clone, Debug)]
+pub(crate) struct ProgramRun {
+    /// `SLURM_SCRIPT_CONTEXT`.
+    pub(crate) context: String,
+    pub(crate) job: u32,
+    pub(crate) machine: MachineId,
+    pub(crate) started: Nanos,
+    pub(crate) ended: Nanos,
+    pub(crate) has_failed: bool,
+}
+
 /// One run of a batch script.
 #[derive(Clone, Debug)]
 pub(crate) struct Script {
     pub(crate) process: JobProcess,
     pub(crate) started: Nanos,
-    /// `NAME=VALUE` lines.
-    pub(crate) environment: String,
+    /// `NAME=VALUE` entries.
+    pub(crate) environment: Vec<String>,
+    /// Without the program's name.
+    pub(crate) arguments: Vec<String>,
+    pub(crate) work_dir: String,
     pub(crate) signals: Vec<(Nanos, i32)>,
     pub(crate) end: Option<(Nanos, Gone)>,
 }
 
 impl Script {
     pub(crate) fn variable(&self, name: &str) -> Option<&str> {
-        self.environment.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
+        self.environment.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
     }
 }
 

@@ -403,6 +403,14 @@ impl History {
         subjects.collect()
     }
 
+    /// The values of the observations with this name.
+    pub(crate) fn values_of(&self, name: &str) -> impl Iterator<Item = u64> {
+        self.effects.iter().filter_map(move |(_, effect)| match effect {
+            Effect::Observed { what, value, .. } if what == name => Some(*value),
+            _ => None,
+        })
+    }
+
     /// A machine's name.
     pub fn machine_name(&self, id: MachineId) -> &str {
         let dynamic = || self.dynamic_nodes.get(&id);

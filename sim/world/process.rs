@@ -335,9 +335,19 @@ pub fn start_script(
     let job = run_script(w, process, plan);
     let at = w.now;
     if w.history.evidence.has_commits && job.task.is_none() && job.key.is_some() {
-        let (process, environment) = (job.clone(), spawn.environment.join("\n"));
-        let script = Script { process, started: at, environment, signals: Vec::new(), end: None };
+        let script = Script {
+            process: job.clone(),
+            started: at,
+            environment: spawn.environment.clone(),
+            arguments: spawn.argv.iter().skip(1).cloned().collect(),
+            work_dir: spawn.work_dir.display().to_string(),
+            signals: Vec::new(),
+            end: None,
+        };
         w.history.evidence.scripts.insert(key, script);
+    }
+    if let Some(directory) = parent_name(&spawn.program).filter(|_| job.task.is_none()) {
+        crate::preconditions::ledger::check_launch(w, machine, &directory);
     }
     w.history.push(at, Effect::Started(job));
     w.reach(Point::JobStart, machine);

@@ -76,6 +76,7 @@ pub use node::power::{ResumedFor, is_for_run};
 pub use node::topology::{address_of, has_switches, topology};
 pub use node::topology_names;
 pub use node_liveness::NodeLiveness;
+pub use options::option_fields;
 pub use plugins::burst_buffer::{BurstCall, BurstWork, burst_pools, burst_refused, burst_rules};
 pub use plugins::job_submit::{
     SiteRule, SubmitContext, SubmitPlugin, job_descs, runs_submit_plugins, with_user_message,

@@ -7,7 +7,7 @@ use flurm_wire::Message;
 use super::each_store;
 use crate::oracle::{Oracle, state};
 use crate::reference::job_state;
-use crate::workload::is_het_follower;
+use crate::workload::{NEEDS_NO_PROCESS, is_het_follower};
 use crate::world::evidence::Exchange;
 use crate::world::history::{Answer, Effect, Gone, History, JobProcess, SeenAttempt, SeenJob};
 use crate::world::{Nanos, SECOND};
@@ -190,9 +190,13 @@ impl Oracle for AttemptsAreRecorded {
                 }
                 check_order(&records, slack_s)
                     .and_then(|()| check_listings(&records, job))
-                    .and_then(|()| match job.runs.is_empty() && has_no_script(*id, job) {
-                        true => Ok(()),
-                        false => check_runs(history, &records, &job.runs, slack_s),
+                    .and_then(|()| {
+                        match history.values_of(NEEDS_NO_PROCESS).any(|it| it == u64::from(*id))
+                            || job.runs.is_empty() && has_no_script(*id, job)
+                        {
+                            true => Ok(()),
+                            false => check_runs(history, &records, &job.runs, slack_s),
+                        }
                     })
                     .map_err(|text| format!("job {id}: {text}"))
             })

@@ -19,6 +19,9 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
     for (exchange, reply, at) in &replies {
         let Some(rows) = rows(reply) else { continue };
         let check_row = |row| match exchange.uid {
+            0 if exchange.request != Message::RequestShareInfo(Default::default()) => {
+                usage(model, row, *at).unwrap_or(Ok(()))
+            }
             0 => usage(model, row, *at).unwrap_or(Ok(())).and(formula(model, row, rows)),
             uid => is_visible(model, uid, row),
         };

@@ -37,16 +37,20 @@ macro_rules! checks {
 }
 
 mod changes_have_causes;
+mod constraints_hold;
 mod exit_status_is_kept;
 mod fair_share;
 mod launches_match;
 mod listings_match;
 mod permissions_hold;
 mod priorities_match;
+mod processes_have_allocations;
+mod purges_are_due;
 mod records_match;
 mod signals_are_timely;
 mod starts_are_justified;
 mod victims_are_needed;
+mod views_agree;
 mod waits_are_justified;
 
 checks! {
@@ -61,6 +65,10 @@ checks! {
     priorities_match::PrioritiesMatch,
     listings_match::ListingsMatch,
     records_match::RecordsMatch,
+    constraints_hold::ConstraintsHold,
+    processes_have_allocations::ProcessesHaveAllocations,
+    purges_are_due::PurgesAreDue,
+    views_agree::ViewsAgree,
 }
 
 fn same<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> Result<(), String> {

@@ -1,12 +1,15 @@
 //! A request is denied exactly if its sender lacks the role that `docs/reference/permissions.md`
 //! names. The table is restated here, so that a mistake in the product's own table shows.
 
+use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, Message};
 
 use super::Verdict;
 use crate::reference::{Action, Model, Outcome, Role, user_name};
 use crate::world::evidence::{Exchange, JobStatus};
 
+/// slurm.h, `RESERVE_FLAG_USER_DEL`.
+const USER_DELETE: u64 = 1 << 39;
 const DENIALS: [Errno; 3] =
     [Errno::ESLURM_ACCESS_DENIED, Errno::ESLURM_USER_ID_MISSING, Errno(libc::EACCES as u32)];
 
@@ -67,9 +70,10 @@ fn is_allowed(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
         Message::RequestNodeInfo(_) | Message::RequestNodeInfoSingle(_) => may_read("nodes"),
         Message::RequestPartitionInfo(_) => may_read("partitions"),
         Message::RequestStatsInfo(query) => query.command_id != 0 || role >= Role::Operator,
-        Message::RequestCreateReservation(_)
-        | Message::RequestUpdateReservation(_)
-        | Message::RequestDeleteReservation(_) => role >= Role::Operator,
+        Message::RequestCreateReservation(_) => role >= Role::Operator,
+        Message::RequestUpdateReservation(_) | Message::RequestDeleteReservation(_) => {
+            may_change_reservation(model, &exchange.request, role)?
+        }
         Message::RequestTopJob(_)
             if !model.site.options.has("SchedulerParameters", "enable_user_top") =>
         {
@@ -97,6 +101,26 @@ fn is_allowed(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
     })
 }
 
+fn may_change_reservation(model: &Model<'_>, request: &Message, role: Role) -> Option<bool> {
+    // A list of users that cannot be applied gets the errno of a denial.
+    let has_users = matches!(request, Message::RequestUpdateReservation(it) if it.users.is_some());
+    let is_open =
+        if role == Role::User { lets_users_change_reservations(model) } else { has_users };
+    (!is_open).then_some(role >= Role::Operator)
+}
+
+/// Whether the users of a reservation may be allowed to skip or delete it.
+fn lets_users_change_reservations(model: &Model<'_>) -> bool {
+    let has_flag = |exchange: &Exchange| match &exchange.request {
+        Message::RequestCreateReservation(it) | Message::RequestUpdateReservation(it) => {
+            it.flags != flurm_wire::NO_VAL64 && it.flags & USER_DELETE != 0
+        }
+        _ => false,
+    };
+    model.site.options.has("SlurmctldParameters", "user_resv_delete")
+        || model.evidence.exchanges.iter().any(has_flag)
+}
+
 fn may_change_job(model: &Model<'_>, exchange: &Exchange, role: Role) -> Option<bool> {
     let action = model.actions.iter().find(|it| std::ptr::eq(it.exchange, exchange))?;
     let status = model.jobs.get(&action.job)?.at(model.moment(exchange.sent))?;
@@ -116,6 +140,8 @@ fn may_change_job(model: &Model<'_>, exchange: &Exchange, role: Role) -> Option<
     match action.action {
         // `AllowSpecResourcesUsage` may deny it to anyone.
         Action::Update(change) if change.core_spec != flurm_wire::NO_VAL16 => None,
+        // It acts as another user.
+        Action::Update(change) if change.user_id != JobDesc::default().user_id => None,
         Action::Update(change) if is_mere_owner => {
             let extends = status.is_active()
                 && change.time_limit != flurm_wire::NO_VAL

@@ -5,7 +5,7 @@ use flurm_wire::Message;
 
 use crate::fault::Act;
 use crate::reference::Coverage;
-use crate::workload::{DRAWN_OPTIONS, RECOVERED, URGENT};
+use crate::workload::{DRAWN_OPTIONS, RECOVERED, RENAMED, URGENT};
 use crate::world::history::{Effect, History, Order};
 use crate::world::{Nanos, SECOND};
 
@@ -96,30 +96,50 @@ impl<'h> Run<'h> {
         let is_faultless = evidence.faults.is_empty()
             && evidence.outages.is_empty()
             && self.history.left_broken.is_empty();
+        // As in Slurm, cores overlap if slurm.conf claims threads that the machine lacks.
+        let has_false_threads = site
+            .nodes
+            .iter()
+            .any(|it| it.options.number("ThreadsPerCore") > Some(1) && it.layout().is_none());
         match oracle {
             "federated_jobs_run_once" | "cancellations_take_effect" | "origins_learn_the_end" => {
                 is_federation
             }
             "local_work_continues" => is_federation && is_faultless,
             // A federated job has a record in several clusters, and a recovery loses commits.
-            "job_exists_once"
-            | "no_double_launch"
+            "job_exists_once" => !is_federation && !self.declares(RENAMED),
+            "no_double_launch"
             | "no_process_after_job_end"
             | "holds_are_kept"
             | "exit_code_is_reported" => !is_federation,
+            "attempts_are_recorded" | "rollups_add_up"
+                if ["nojobs", "nosteps"]
+                    .iter()
+                    .any(|it| site.options.has("AccountingStorageEnforce", it)) =>
+            {
+                false
+            }
             "reads_never_go_back" | "cancel_is_final" | "attempts_are_recorded" => {
                 !is_federation && !self.declares(RECOVERED)
             }
             "within_capacity" => !site.shares_cpus() && !self.may_overcommit(),
             "cores_are_exclusive" => {
-                self.sets("TaskPlugin") && !site.shares_cpus() && !self.may_overcommit()
+                site.options.has("TaskPlugin", "task/affinity")
+                    && !has_false_threads
+                    && !site.shares_cpus()
+                    && !self.may_overcommit()
             }
             "devices_are_exclusive" => !site.options.has("SelectType", "select/linear"),
             "turns_are_taken" => site.options.has("PreemptMode", "GANG") && !self.may_overcommit(),
             "nothing_is_disturbed" | "healthy_nodes_are_spared" | "requeues_back_off" => {
                 self.spares_jobs()
             }
-            "others_are_served" => is_faultless && !is_federation,
+            // Requests wait during a takeover, which fails in a light world.
+            "others_are_served" => {
+                is_faultless
+                    && !is_federation
+                    && evidence.exchanges.iter().all(|it| it.request != Message::RequestTakeover)
+            }
             // The order must reach the nodes within the oracle's grace period.
             "suspended_jobs_rest" => {
                 self.history.left_broken.is_empty()

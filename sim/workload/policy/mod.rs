@@ -6,7 +6,6 @@ mod accounts;
 mod cancel_tasks;
 mod cancel_waiting;
 mod compete_for_shares;
-mod job_options;
 pub(super) mod limit;
 mod shrink_job;
 mod submit_across_switches;
@@ -16,7 +15,6 @@ mod submit_leased;
 mod submit_limited;
 mod submit_qos_lists;
 mod submit_stream;
-mod submit_varied;
 mod submit_wide;
 
 use flurm_wire::messages::JobQuery;
@@ -38,7 +36,6 @@ pub(super) use submit_leased::SubmitLeased;
 pub(super) use submit_limited::{SubmitLimited, install as install_associations};
 pub(super) use submit_qos_lists::SubmitQosLists;
 pub(super) use submit_stream::SubmitStream;
-pub(super) use submit_varied::SubmitVaried;
 pub(super) use submit_wide::SubmitWide;
 pub(crate) use submit_wide::{BEHIND_WIDE, WIDE};
 

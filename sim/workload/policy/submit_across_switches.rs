@@ -9,8 +9,8 @@ use serde::Deserialize;
 use super::run_time;
 use crate::spec::{CountRange, SpanRange};
 use crate::workload::{ClientContext, Workload, pause};
-use crate::world::TaskFuture;
 use crate::world::history::{Effect, History, SeenJob};
+use crate::world::{self, TaskFuture};
 
 /// Observation: the most leaf switches or blocks that a job may span.
 const LEAVES_MAX: &str = "leaf switches";
@@ -67,7 +67,13 @@ impl SubmitAcrossSwitches {
         let key = format!("c{}-spread{nth}", ctx.client);
         let mut wanted = ctx.plain_job(key, cpus as u32, self.run);
         wanted.nodes = nodes as u32;
-        ctx.declare(&wanted.key, LEAVES_MAX, leaves);
+        // As in Slurm, `CR_LLN` takes precedence over a tree and `--switches`.
+        let ignores_tree = world::with(|w| {
+            let options = &w.history.evidence.site.options;
+            options.has("SelectTypeParameters", "CR_LLN")
+                && options.has("TopologyPlugin", "topology/tree")
+        });
+        ctx.declare(&wanted.key, LEAVES_MAX, if ignores_tree { nodes } else { leaves });
         let is_exclusive = self.exclusive && nth % 2 == 1;
         if is_exclusive {
             ctx.declare(&wanted.key, EXCLUSIVE, 1);

@@ -50,7 +50,6 @@ pub(crate) struct Row {
     /// Names without dashes.
     pub(crate) names: &'static [&'static str],
     /// Fields of a submission that carry it.
-    #[cfg_attr(not(test), expect(dead_code, reason = "read by the documentation generator"))]
     pub(crate) fields: &'static [&'static str],
     /// Support status.
     pub(crate) effect: Effect,
@@ -72,6 +71,11 @@ pub(crate) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
         }
     }
     values::refuse_unsupported(desc)
+}
+
+/// The names of each group of options, and the fields of a submission that carry it.
+pub fn option_fields() -> impl Iterator<Item = (&'static [&'static str], &'static [&'static str])> {
+    table::ROWS.iter().map(|row| (row.names, row.fields))
 }
 
 /// Whether a string is set and not empty.

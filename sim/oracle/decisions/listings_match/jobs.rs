@@ -51,7 +51,10 @@ fn check_request(shown: &JobInfo, status: &JobStatus, request: &Request) -> Resu
     if !status.is_finished() {
         same("Features", text(&shown.features), text(&desc.features))?;
     }
-    same("Licenses", text(&shown.licenses), text(&desc.licenses))?;
+    // Some releases show the default count.
+    let licenses =
+        |list| text(list).split(',').map(|it| it.trim_end_matches(":1")).collect::<Vec<_>>();
+    same("Licenses", licenses(&shown.licenses), licenses(&desc.licenses))?;
     same("ReqNodeList", text(&shown.req_nodes), text(&desc.req_nodes))?;
     same("ExcNodeList", text(&shown.exc_nodes), text(&desc.exc_nodes))?;
     same("Requeue", shown.requeue != 0, request.may_requeue)?;

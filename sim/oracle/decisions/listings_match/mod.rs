@@ -9,7 +9,7 @@ use flurm_wire::{Bits, INFINITE, Message, NO_VAL, Release, Text};
 
 use super::{Verdict, same, tres_count};
 use crate::reference::job_state::SUSPENDED;
-use crate::reference::{Coverage, Model, Moment, Role, Truth, node_state, user_name};
+use crate::reference::{Coverage, Model, Moment, Role, Submission, Truth, node_state, user_name};
 use crate::world::evidence::Exchange;
 
 /// slurm.h, `PARTITION_UP`, `PARTITION_DOWN` and `PART_FLAG_DEFAULT`.
@@ -22,7 +22,7 @@ fn are_unset(fields: &[&Option<Text>]) -> Result<(), String> {
     same("an unset field", fields.iter().enumerate().find(|(_, field)| field.is_some()), None)
 }
 
-fn indices(bits: Option<&Bits>) -> Vec<usize> {
+pub(super) fn indices(bits: Option<&Bits>) -> Vec<usize> {
     bits.into_iter().flat_map(Bits::iter).map(|index| index as usize).collect()
 }
 
@@ -30,7 +30,7 @@ pub(super) fn job_id(job: &JobInfo) -> u32 {
     if matches!(job.step_id.job_id, 0 | NO_VAL) { job.job_id } else { job.step_id.job_id }
 }
 
-fn text(field: &Option<Text>) -> &str {
+pub(super) fn text(field: &Option<Text>) -> &str {
     field.as_deref().unwrap_or_default()
 }
 
@@ -93,7 +93,14 @@ fn node(
         [node.size[0], node.size[1]],
     )?;
     same("Gres", gpu_count(&shown.gres), node.size[2])?;
-    same("Owner", shown.owner, NO_VAL)?;
+    let is_owner = |it: &Submission<'_>| {
+        it.owner == shown.owner && (it.desc.shared != flurm_wire::NO_VAL16 || it.versions.len() > 1)
+    };
+    ensure!(
+        shown.owner == NO_VAL || model.submissions.values().any(is_owner),
+        "Owner is {}",
+        shown.owner
+    );
     same("Weight", shown.weight, model.weight(index, at.now, at.now).unwrap_or(shown.weight))?;
     are_unset(&[&shown.cpu_spec_list, &shown.gpu_spec, &shown.mcs_label, &shown.topology_str])?;
     let (mut used, mut may_overlap) = ([0; 3], false);

@@ -137,7 +137,16 @@ impl Script for EditCatalog {
         client.await_shares(&catalog).await;
         let home = Edit::AddAccount { name: HOME.into(), parent: "root".into() };
         let members = USERS.map(|uid| Edit::AddMember((HOME.into(), user_name(uid))));
-        let mut setup = std::iter::once(home).chain(members).map(|edit| (0, edit));
+        let setting = *client.ctx.rng.pick(&Setting::ALL).expect("there are settings");
+        let delegation = [
+            Edit::AddCoordinator((HOME.into(), user_name(USERS[0]))),
+            Edit::Set((HOME.into(), ""), setting, Some(5)),
+            Edit::Set((HOME.into(), user_name(USERS[1])), setting, Some(9)),
+        ];
+        let delegation =
+            [0, 0, USERS[0]].into_iter().zip(delegation).take(3 * client.ctx.rng.index(0..2));
+        let mut setup =
+            std::iter::once(home).chain(members).map(|edit| (0, edit)).chain(delegation);
         for nth in 0..self.edits.draw(&mut client.ctx.rng) {
             let rng = &mut client.ctx.rng;
             let uid = USERS.get(rng.index(0..2 * USERS.len())).copied().unwrap_or(0);

@@ -95,6 +95,13 @@ impl Catalog {
         value.or((setting == Setting::Fairshare).then_some(1))
     }
 
+    /// Whether a user's limit would exceed both its present value and that of the account.
+    fn rises_above_parent(&self, key: &Key, setting: Setting, value: u32) -> bool {
+        let is_limit = setting.is_inherited() && setting != Setting::Priority && !key.1.is_empty();
+        let exceeds = |key: &Key| self.value(key, setting).is_some_and(|limit| value > limit);
+        is_limit && exceeds(key) && exceeds(&(key.0.clone(), ""))
+    }
+
     /// Returns `None` for those edits of a coordinator that have further conditions.
     pub(crate) fn allows(&self, user: &'static str, edit: &Edit) -> Option<bool> {
         let role = self.roles.get(user).copied().unwrap_or(Role::SlurmUser);
@@ -108,6 +115,11 @@ impl Catalog {
             | Edit::RemoveMember((account, _))
             | Edit::AddCoordinator((account, _))
             | Edit::RemoveCoordinator((account, _)) => Some(self.coordinates(user, account)),
+            Edit::Set(key, setting, Some(value))
+                if self.rises_above_parent(key, *setting, *value) =>
+            {
+                Some(false)
+            }
             Edit::Move { name, .. } | Edit::RemoveAccount(name) | Edit::Set((name, _), ..) => {
                 (!self.coordinates(user, name)).then_some(false)
             }

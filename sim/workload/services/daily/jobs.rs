@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::accounts::{ACCOUNTS, QOS};
 use super::{Day, Job, PREFIX, USERS, has_accounts, now_s};
+use crate::site::Coverage;
 use crate::spec::SpanRange;
 use crate::workload::MAY_END_UNSTARTED;
 use crate::workload::{DEVICES, DRAWN_OPTIONS, SHARED_NAME};
@@ -222,7 +223,10 @@ impl Day<'_> {
         declare(DRAWN_OPTIONS, 1);
         if key == PREFIX {
             declare(SHARED_NAME, 1);
-        } else if desc.shared != 0 {
+        } else if desc.shared != 0
+            && self.site.coverage >= Coverage::Jobs
+            && !self.site.shares_cpus()
+        {
             let gpus =
                 desc.tres_per_node.as_ref().and_then(|it| it.rsplit(':').next()?.parse().ok());
             declare(DEVICES, gpus.unwrap_or(0));

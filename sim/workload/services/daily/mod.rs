@@ -16,7 +16,7 @@ use crate::world;
 use crate::world::job_state::is_finished;
 
 /// With accounts, 1003 coordinates `science`, and 1004 may be an operator or an administrator.
-const USERS: [u32; 4] = [1001, 1002, 1003, 1004];
+pub(super) const USERS: [u32; 4] = [1001, 1002, 1003, 1004];
 /// The start of each job's name.
 const PREFIX: &str = "daily";
 
@@ -70,6 +70,14 @@ fn subset<T: Copy>(rng: &mut Rng, given: &[T], all: &[T]) -> Vec<T> {
 
 fn has_accounts(site: &Site) -> bool {
     !site.options.text("AccountingStorageEnforce").is_empty()
+}
+
+/// Installs drawn associations, if the site enforces them.
+pub(super) fn install_accounts(rng: &mut Rng) {
+    if world::with(|w| has_accounts(&w.history.evidence.site)) {
+        let tracks_gpus = world::with(|w| w.history.evidence.site.tracks_gpus());
+        crate::workload::policy::install_associations(&accounts::draw(rng, tracks_gpus));
+    }
 }
 
 fn now_s() -> i64 {
@@ -136,10 +144,7 @@ impl Script for UseCluster {
     const UID: u32 = 0;
 
     fn install(&self, rng: &mut Rng) {
-        if world::with(|w| has_accounts(&w.history.evidence.site)) {
-            let tracks_gpus = world::with(|w| w.history.evidence.site.tracks_gpus());
-            crate::workload::policy::install_associations(&accounts::draw(rng, tracks_gpus));
-        }
+        install_accounts(rng);
     }
 
     async fn run(&self, client: &mut Client) -> Result<(), String> {

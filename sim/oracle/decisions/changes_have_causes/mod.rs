@@ -1,6 +1,8 @@
 //! A job is refused, cancelled, requeued, suspended, held or timed out only for a cause, and each
 //! acknowledged request has taken effect.
 
+mod requests;
+
 use flurm_wire::{Errno, Message};
 
 use super::{Verdict, of_job, same};
@@ -25,7 +27,11 @@ pub(super) fn check(model: &Model<'_>) -> Verdict {
         .map_err(of_job(change.job, change.commit.at))?;
     }
     for action in &model.actions {
-        has_effect(model, action).map_err(of_job(action.job, action.exchange.sent))?;
+        (has_effect(model, action).and_then(|()| requests::check_action(model, action)))
+            .map_err(of_job(action.job, action.exchange.sent))?;
+    }
+    for exchange in &model.evidence.exchanges {
+        requests::check_names(model, exchange).map_err(|text| (exchange.sent, text))?;
     }
     match model.evidence.exchanges.iter().find(|it| is_wrongly_refused(model, it) == Some(true)) {
         Some(it) => Err((it.sent, format!("a valid submission got {:?}", it.reply))),
@@ -184,6 +190,7 @@ fn is_wrongly_refused(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
     let is_plain = request.dependency().is_empty()
         && request.reservation().is_empty()
         && desc.qos.is_none()
+        && request.nice() >= 0
         && request.deadline.is_none();
     Some(
         model.knows_policies()

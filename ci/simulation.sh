@@ -10,14 +10,15 @@ sound=(scenarios/fast scenarios/slow scenarios/rare scenarios/upgrade scenarios/
 # A fixed range, so that the same tree gives the same verdict. ci/nightly sets a fresh start.
 first_seed="${FLURM_SEED:-1}"
 # Seeds per scenario, in the gate and with --all: fast and other scenarios in full worlds, all of them in
-# light worlds, and micro scenarios in light and in full worlds.
-seeds=(2 1 2 100 10)
-[ -z "${all[*]}" ] || seeds=(4 2 3 1720 50)
+# light worlds, micro scenarios in light and in full worlds, and swarms in light worlds.
+seeds=(2 1 2 100 10 150)
+[ -z "${all[*]}" ] || seeds=(4 2 3 1720 50 300)
 seeds_fast="${FLURM_SEEDS_FAST:-${seeds[0]}}"
 seeds_rare="${FLURM_SEEDS_RARE:-${seeds[1]}}"
 seeds_light="${FLURM_SEEDS_LIGHT:-${seeds[2]}}"
 seeds_micro="${FLURM_SEEDS_MICRO:-${seeds[3]}}"
 seeds_micro_full="${FLURM_SEEDS_MICRO_FULL:-${seeds[4]}}"
+seeds_swarm="${FLURM_SEEDS_SWARM:-${seeds[5]}}"
 # Seeds per scenario that run twice to check determinism, and that run on all three engines.
 seeds_paired="${FLURM_SEEDS_PAIRED:-1}"
 seeds_engines="${FLURM_SEEDS_ENGINES:-${FLURM_SEEDS_JUDGED:-1}}"
@@ -67,8 +68,9 @@ sim_rare() {
         --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
 }
 sim_light() {
-    simulated "$simulator" run "${sound[@]}" --world light --seeds "$seeds_light" \
-        --first "$first_seed" --jobs 2 --keep-going --reached "$reached"
+    local options=(--world light --first "$first_seed" --jobs 2 --keep-going --reached "$reached")
+    simulated "$simulator" run "${sound[@]::4}" --seeds "$seeds_light" "${options[@]}" \
+        && simulated "$simulator" run scenarios/swarm --seeds "$seeds_swarm" "${options[@]}"
 }
 sim_micro() {
     local options=(--first "$first_seed" --jobs 2 --keep-going --reached "$reached")
@@ -84,11 +86,15 @@ sim_determinism() {
     "$simulator" check-tripwires \
         && "$simulator" check-determinism "${paired[@]}" --seeds "$seeds_paired" --first "$first_seed" --jobs 2
 }
-# The first seed catches most bugs, so two scenarios run at once rather than two seeds.
+# The first seed catches most bugs, so two scenarios run at once rather than two seeds. That seed must
+# pass without the bug. So must the first seeds of the scenarios left out, or with --deep of all.
 sim_planted() {
-    find scenarios/negative -name '*.toml' | sort \
-        | grep -vxFf <(printf 'scenarios/negative/%s.toml\n' "${slow_to_catch[@]}") \
-        | simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going && readme_replay_fails
+    local skipped=(scenarios/negative)
+    [ -n "${deep[*]}" ] || mapfile -t skipped < <(printf 'scenarios/negative/%s.toml\n' "${slow_to_catch[@]}")
+    find scenarios/negative -name '*.toml' | sort | grep -vxFf <(printf '%s\n' "${skipped[@]}") \
+        | simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going && readme_replay_fails \
+        && FLURM_UNPLANTED=1 simulated "$simulator" run "${skipped[@]}" --seeds "$seeds_rare" \
+            --first "$first_seed" --jobs 2 --keep-going
 }
 # A change of timing can make the README's seed pass.
 readme_replay_fails() {

@@ -90,16 +90,17 @@ list_parts() {
 
 # Shrinks the first failure of each scenario in a report, and notes the commands that replay it.
 shrink_failures() { # report
-    local scenario seed options name
+    local scenario seed options name variable
     while read -r _ scenario seed options; do
+        variable="$(grep -q '^planted *=' "$scenario" && echo 'FLURM_UNPLANTED=1 ')"
         name="$folder/failures/$(basename "$scenario" .toml)-$seed"
         mkdir -p "$folder/failures"
-        echo "ci/replay $scenario $seed $options" > "$name.txt"
+        echo "${variable}ci/replay $scenario $seed $options" > "$name.txt"
         # shellcheck disable=SC2086 # $options is a list of words.
         "$simulator" shrink "$scenario" --seed "$seed" $options --jobs "$jobs" \
             --for "${FLURM_SOAK_SHRINK:-50s}" --out "$name.toml" > "$name.log" 2>&1 < /dev/null
         [ ! -e "$name.toml" ] || echo "ci/replay ${name@Q}.toml $options" >> "$name.txt"
-    done < <("$simulator" merge "$1" | awk '$1 == "ci/replay" && !seen[$2]++')
+    done < <("$simulator" merge "$1" | sed 's/FLURM_UNPLANTED=1//' | awk '$1 == "ci/replay" && !seen[$2]++')
 }
 
 # Runs the parts that have no report yet. A report gets its name only once its part is complete.

@@ -18,6 +18,7 @@ TIERS = {
     "slow": (2, 1),
     "rare": (2, 1),
     "upgrade": (1, 1),
+    "negative": (2, 1),
 }
 MEMORY_MAX = 8 << 30
 # Beyond the seeds of every batch.
@@ -66,7 +67,8 @@ def run(
         batch.scenario,
     ]
     command += [f"--world={batch.world}", f"--first={batch.first}", f"--seeds={batch.seeds}"]
-    environment, begun = os.environ | {"FLURM_MUTANT": str(mutant)}, time.monotonic()
+    environment = os.environ | {"FLURM_MUTANT": str(mutant), "FLURM_UNPLANTED": "1"}
+    begun = time.monotonic()
     try:
         ended = subprocess.run(
             command,

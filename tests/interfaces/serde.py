@@ -12,7 +12,9 @@ JSON = ("src/bin/", "src/ctld/", "src/host/admin", "src/host/controller/dashboar
 SCENARIO = ("sim/fault", "sim/scenario", "sim/spec", "sim/workload", "sim/world")
 
 
-def facts(workspace: Workspace, root: str, kinds: dict[tuple[str, str], str]) -> Iterator[Fact]:
+def facts(
+    workspace: Workspace, root: str, kinds: dict[tuple[str, str], list[str]]
+) -> Iterator[Fact]:
     """`kinds` has the names of faults and workloads, by directory and type."""
     types = [it for it in workspace.defined.values() if it.kind in ("struct", "enum")]
     files = {it: it.json["span"]["filename"].removeprefix(f"{root}/") for it in types}
@@ -20,13 +22,13 @@ def facts(workspace: Workspace, root: str, kinds: dict[tuple[str, str], str]) ->
         queue = [it for it in types if files[it].startswith(directories)]
         seen = set(queue)
         for item in filter(traits, queue):
-            subject = f"{prefix} {item.crate}::{item.name}"
-            if kind := kinds.get((files[item].split("/")[1], item.name)):
-                subject = f"scenario {kind}"
+            directory = files[item].split("/")[1]
+            names = [f"scenario {it}" for it in kinds.get((directory, item.name), [])]
             is_input = prefix != "json" or item.definition[-3:] == ["admin", "protocol", "Request"]
-            yield from ((subject, it) for it in ["exists", *keys(item, is_input)])
-            if is_input:
-                yield subject, EXHAUSTIVE
+            for subject in names or [f"{prefix} {item.crate}::{item.name}"]:
+                yield from ((subject, it) for it in ["exists", *keys(item, is_input)])
+                if is_input:
+                    yield subject, EXHAUSTIVE
             new = [it for it in dict.fromkeys(contents(item)) if it in files and it not in seen]
             seen.update(new)
             queue += new

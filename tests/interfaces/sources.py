@@ -114,15 +114,16 @@ def resources(root: Path) -> Iterator[Fact]:
         yield from walk("resource values", json.loads(text))
 
 
-def kinds(root: Path) -> dict[tuple[str, str], str]:
+def kinds(root: Path) -> dict[tuple[str, str], list[str]]:
     """The names of faults and workloads, by directory and type."""
-    return {
-        (directory, type): f"{directory} {name}"
-        for directory in ("fault", "workload")
-        for name, type in re.findall(
-            r'^    "(\w+)" => [\w:]*?(\w+),$', code(root, f"sim/{directory}/mod.rs"), re.MULTILINE
-        )
-    }
+    found: dict[tuple[str, str], list[str]] = {}
+    for directory in ("fault", "workload"):
+        rows = r'(?m)^    "(\w+)" => ([\w:]+<)?[\w:]*?(\w+)>?,$'
+        for name, wrapper, type in re.findall(rows, code(root, f"sim/{directory}/mod.rs")):
+            # The releases have recorded a wrapped type under its own name.
+            own = [f"type flurm_sim::{type}"] if wrapper else []
+            found.setdefault((directory, type), own).append(f"{directory} {name}")
+    return found
 
 
 def scenarios(root: Path) -> Iterator[Fact]:

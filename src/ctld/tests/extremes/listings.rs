@@ -82,6 +82,8 @@ impl Lister {
             let message = &Message::RequestJobInfo(query);
             let poll = Poll::of(&Request { message, ..request.clone() }).expect("a last_update");
             let mut sent = Freshness::default();
+            // The first second of a digest is not trusted.
+            assert!(!sent.is_current(poll, &both[0], Time(now.0 - 1_000_000)));
             assert_eq!(both.map(|built| sent.is_current(poll, &built, now)), [false, true]);
         }
     }

@@ -169,10 +169,10 @@ impl Kind {
             group.values.iter().filter(|(names, _)| has_word(names, name)).collect::<Vec<_>>()
         });
         let entries = entries.find(|it| !it.is_empty()).unwrap_or_default();
-        let Some((names, values)) = rng.pick(&entries) else {
-            let input = by_type(editor, &field, context, rng);
-            return input.is_some_and(|input| editor.set(name, &input));
+        let set_by_type = |editor: &mut Editor, rng: &mut Rng| {
+            by_type(editor, &field, context, rng).is_some_and(|input| editor.set(name, &input))
         };
+        let Some((names, values)) = rng.pick(&entries) else { return set_by_type(editor, rng) };
         let value = rng.pick(values).expect("an entry has values");
         let values = value.as_array().filter(|_| names.contains(' '));
         let mut is_set = false;
@@ -186,7 +186,8 @@ impl Kind {
             let is_done = editor.set(each, &input) || first.is_some_and(|it| editor.set(each, it));
             is_set |= is_done && each == name;
         }
-        is_set
+        // Another request may have a field of this name with another type.
+        is_set || set_by_type(editor, rng)
     }
 }
 

@@ -145,7 +145,7 @@ fn salloc_waits_for_all_components_and_srun_runs_in_the_first() {
         assert!(out.contains("ran"), "{out}");
         settled(cluster);
         let refusal = client.run("salloc", &["-I", "-n1", ":", "-n1", "true"]).refused();
-        assert!(refusal.contains("Immediate execution impossible"), "{refusal}");
+        assert!(refusal.contains("Job can not start immediately"), "{refusal}");
     });
 }
 

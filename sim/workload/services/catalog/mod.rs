@@ -129,24 +129,28 @@ impl Client {
     }
 }
 
+/// The edits that begin a run, each with its sender. In half of the runs, a coordinator then tries to
+/// give a user more than the account has.
+fn first_edits(rng: &mut Rng) -> Vec<(u32, Edit)> {
+    let key = |uid| (HOME.into(), user_name(uid));
+    let mut edits = vec![(0, Edit::AddAccount { name: HOME.into(), parent: "root".into() })];
+    edits.extend(USERS.map(|uid| (0, Edit::AddMember(key(uid)))));
+    let setting = *rng.pick(&Setting::ALL).expect("there are settings");
+    if rng.index(0..2) == 1 {
+        edits.push((0, Edit::AddCoordinator(key(USERS[0]))));
+        edits.push((0, Edit::Set((HOME.into(), ""), setting, Some(5))));
+        edits.push((USERS[0], Edit::Set(key(USERS[1]), setting, Some(9))));
+    }
+    edits
+}
+
 impl Script for EditCatalog {
     const UID: u32 = 0;
 
     async fn run(&self, client: &mut Client) -> Result<(), String> {
         let mut catalog = Catalog::default();
         client.await_shares(&catalog).await;
-        let home = Edit::AddAccount { name: HOME.into(), parent: "root".into() };
-        let members = USERS.map(|uid| Edit::AddMember((HOME.into(), user_name(uid))));
-        let setting = *client.ctx.rng.pick(&Setting::ALL).expect("there are settings");
-        let delegation = [
-            Edit::AddCoordinator((HOME.into(), user_name(USERS[0]))),
-            Edit::Set((HOME.into(), ""), setting, Some(5)),
-            Edit::Set((HOME.into(), user_name(USERS[1])), setting, Some(9)),
-        ];
-        let delegation =
-            [0, 0, USERS[0]].into_iter().zip(delegation).take(3 * client.ctx.rng.index(0..2));
-        let mut setup =
-            std::iter::once(home).chain(members).map(|edit| (0, edit)).chain(delegation);
+        let mut setup = first_edits(&mut client.ctx.rng).into_iter();
         for nth in 0..self.edits.draw(&mut client.ctx.rng) {
             let rng = &mut client.ctx.rng;
             let uid = USERS.get(rng.index(0..2 * USERS.len())).copied().unwrap_or(0);

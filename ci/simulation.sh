@@ -39,7 +39,8 @@ slow_to_catch=(
     a_follower_reads_before_it_has_caught_up
     a_late_epilog_frees_the_next_attempt a_lost_node_is_not_fenced
     a_retry_after_a_snapshot_is_a_second_job a_stale_report_ends_the_next_attempt
-    an_unfenced_job_is_requeued
+    a_job_gets_cores_far_from_its_gpu a_submission_of_unknown_fate_is_refused a_vote_is_forgotten
+    an_unfenced_job_is_requeued an_update_is_acknowledged_and_dropped any_controller_shows_the_queue
 )
 # Only --deep searches for the marks that a scenario lists as `rarely_reached`.
 required_marks=common

@@ -181,7 +181,8 @@ fn environment(model: &Model<'_>, script: &Script, status: &JobStatus) -> Result
         .ok_or("its script runs on a foreign node")?;
     let task = status.tasks.first().map(|it| u64::from(*it));
     let numbers = [
-        ("SLURM_CPUS_ON_NODE", Some(share.cpus)),
+        // As in Slurm, that of the first node, even if `--batch` has chosen another host.
+        ("SLURM_CPUS_ON_NODE", Some(status.shares[0].cpus)),
         ("SLURM_ARRAY_JOB_ID", task.and(Some(status.submission.into()))),
         ("SLURM_ARRAY_TASK_ID", task),
     ];

@@ -67,17 +67,32 @@ impl<E: Env> WatchedLog<E> {
     }
 }
 
-impl<E: Env> OrderedLog<E> for WatchedLog<E> {
-    fn propose(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>> {
+type Proposal<'a> = Pending<'a, Result<Reply, ProposeError>>;
+
+impl<E: Env> WatchedLog<E> {
+    fn watch_proposal<'a>(
+        &'a self,
+        proposal: impl FnOnce() -> Proposal<'a> + Send + 'a,
+    ) -> Proposal<'a> {
         self.note_belief(self.log.leader());
         Box::pin(async move {
-            let answer = self.log.propose(command).await;
+            let answer = proposal().await;
             if let Ok(reply) = &answer {
                 seen(LogEvent::Acknowledged { member: self.member, index: reply.index });
                 reads::note_acknowledgement(self.first, reply.index);
             }
             answer
         })
+    }
+}
+
+impl<E: Env> OrderedLog<E> for WatchedLog<E> {
+    fn propose(&self, command: Vec<u8>) -> Proposal<'_> {
+        self.watch_proposal(|| self.log.propose(command))
+    }
+
+    fn propose_deferrable(&self, command: Vec<u8>) -> Proposal<'_> {
+        self.watch_proposal(|| self.log.propose_deferrable(command))
     }
 
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>> {

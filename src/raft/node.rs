@@ -120,7 +120,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
         let guard = Arc::new(RejoinGuard::new(joining));
         let hook = Arc::new(handshake);
         let progress = Arc::new(Progress::default());
-        let links = Links::start(&env, &config, &hook, &progress, &stopping);
+        let links = Links::start(&env, &config, &hook, &stopping);
         let disk = Disk::start(env.clone(), config.id, log, Arc::clone(&progress.recorder));
         let inherited = contents.last().map(|id| id.index);
         let store = Store::new(config.id, contents, disk).map_err(StartError::storage)?;
@@ -198,6 +198,15 @@ impl<E: Env, S: StateMachine> Node<E, S> {
 
     /// Proposes a command and waits until it is committed and applied here.
     pub async fn propose(&self, command: Vec<u8>) -> Result<Reply, ProposeError> {
+        self.enqueue(command, false).await
+    }
+
+    /// Implements [`Node::propose`] and [`crate::OrderedLog::propose_deferrable`].
+    pub(crate) async fn enqueue(
+        &self,
+        command: Vec<u8>,
+        is_deferrable: bool,
+    ) -> Result<Reply, ProposeError> {
         let limits = &self.inner.config.limits;
         let (bytes, max) = (command.len(), limits.command_bytes_max);
         if max < bytes {
@@ -208,7 +217,8 @@ impl<E: Env, S: StateMachine> Node<E, S> {
             return Err(ProposeError::Busy);
         };
         let (outcome, answer) = <Rt<E> as AsyncRuntime>::Oneshot::channel();
-        let proposal = Proposal { command: Command(Blob(Bytes::from(command))), outcome };
+        let command = Command(Blob(Bytes::from(command)));
+        let proposal = Proposal { command, is_deferrable, outcome };
         let writing = async {
             self.inner.proposals.send(proposal).await.ok()?;
             answer.await.ok()

@@ -33,6 +33,12 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
     /// Proposes a command and waits until it is committed and applied here.
     fn propose(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>>;
 
+    /// Like [`Self::propose`], for a command that nothing waits for. It may be held back briefly, to
+    /// share the sync and the messages of the next one. Proposals stay in order.
+    fn propose_deferrable(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>> {
+        self.propose(command)
+    }
+
     /// Waits until a read from the state machine is linearizable, and returns the read index.
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>>;
 
@@ -149,6 +155,10 @@ impl<E: Env> Consensus<E> for Replicated {
 impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
     fn propose(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>> {
         Box::pin(Node::propose(self, command))
+    }
+
+    fn propose_deferrable(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>> {
+        Box::pin(self.enqueue(command, true))
     }
 
     fn read_barrier(&self) -> Pending<'_, Result<u64, ReadError>> {

@@ -1,7 +1,7 @@
 //! Batches proposals: those that arrive while one batch is replicated form the next.
 //!
 //! A sync, a message and a thread wake-up cost about the same for one entry as for many. A proposal
-//! on an idle member is passed on at once.
+//! on an idle member is passed on at once, unless it is deferrable.
 
 use std::time::Duration;
 
@@ -22,6 +22,13 @@ static COMMIT_WAIT: Knob<Duration> = Knob::new(
     Duration::from_millis(1),
     Duration::from_millis(50),
 );
+/// How long deferrable proposals wait for one that is not.
+static DEFERRAL_MAX: Knob<Duration> = Knob::new(
+    "raft.proposer.deferral_max",
+    Duration::from_millis(20),
+    Duration::from_millis(1),
+    Duration::from_millis(100),
+);
 /// Maximum number of proposals in a batch.
 static BATCH_MAX: Knob<usize> = Knob::new("raft.proposer.batch_max", 4096, 4, 4096);
 
@@ -33,6 +40,7 @@ pub(crate) type Proposals<R> = <<R as AsyncRuntime>::Mpsc as Mpsc>::Sender<Propo
 /// A command, and the channel for its outcome.
 pub(crate) struct Proposal<R: AsyncRuntime> {
     pub(crate) command: Command,
+    pub(crate) is_deferrable: bool,
     pub(crate) outcome: Sender<R, ClientWriteResult<TC<R>>>,
 }
 
@@ -72,11 +80,16 @@ pub(crate) fn start<E: Env, S: StateMachine>(
 async fn serve<E: Env, S: StateMachine>(raft: Raft<E, S>, mut queue: Queue<E::Rt>) {
     while let Some(first) = queue.recv().await {
         let mut batch = vec![first];
-        batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(BATCH_MAX.get() - 1));
+        if batch[0].is_deferrable {
+            // The batch leaves in either case.
+            drop(E::Rt::timeout(DEFERRAL_MAX.get(), gather(&mut queue, &mut batch)).await);
+        }
+        let room = BATCH_MAX.get() - batch.len();
+        batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
         let (in_flight, committed) = <E::Rt as AsyncRuntime>::Oneshot::channel::<()>();
         let (mut in_flight, last) = (Some(in_flight), batch.len() - 1);
         // openraft merges consecutive writes into one append.
-        for (at, Proposal { command, outcome }) in batch.into_iter().enumerate() {
+        for (at, Proposal { command, outcome, .. }) in batch.into_iter().enumerate() {
             let promise = Promise { in_flight: in_flight.take_if(|_| at == last), outcome };
             if raft.client_write_ff(command, Some(promise)).await.is_err() {
                 return;
@@ -84,5 +97,15 @@ async fn serve<E: Env, S: StateMachine>(raft: Raft<E, S>, mut queue: Queue<E::Rt
         }
         // Without a quorum nothing commits, and later proposals must still be refused promptly.
         drop(E::Rt::timeout(COMMIT_WAIT.get(), committed).await);
+    }
+}
+
+/// Adds proposals to `batch` until it is full or ends with one that is not deferrable.
+async fn gather<R: AsyncRuntime>(queue: &mut Queue<R>, batch: &mut Vec<Proposal<R>>) {
+    while batch.len() < BATCH_MAX.get()
+        && batch.last().is_some_and(|last| last.is_deferrable)
+        && let Some(next) = queue.recv().await
+    {
+        batch.push(next);
     }
 }

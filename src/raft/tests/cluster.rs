@@ -7,6 +7,7 @@
     reason = "these tests run on the real machine and may fail at once"
 )]
 
+mod batching;
 mod journal;
 mod port;
 mod snapshots;

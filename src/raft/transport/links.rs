@@ -3,12 +3,10 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use flurm_base::sync::Mutex;
 use flurm_rt::Env;
 
-use crate::applier::Progress;
 use crate::config::{Config, Member};
 use crate::transport::handshake::{Handshake, Lane};
 use crate::transport::link::{Link, StopWatch, Target};
@@ -29,7 +27,6 @@ struct Held<E: Env> {
 struct Shared<E: Env> {
     own_id: u64,
     start: Start<E>,
-    progress: Arc<Progress>,
     held: Mutex<BTreeMap<u64, Held<E>>>,
     /// The addresses in the last membership.
     logged: Mutex<BTreeMap<u64, SocketAddr>>,
@@ -47,7 +44,6 @@ impl<E: Env> Links<E> {
         env: &E,
         config: &Arc<Config>,
         hook: &Arc<H>,
-        progress: &Arc<Progress>,
         stop: &StopWatch<E>,
     ) -> Self {
         let (env, config) = (env.clone(), Arc::clone(config));
@@ -67,7 +63,7 @@ impl<E: Env> Links<E> {
             Link::start(env.clone(), target, Arc::clone(&hook), stop.clone())
         });
         let (held, logged) = (Mutex::default(), Mutex::default());
-        let shared = Shared { own_id, start, progress: Arc::clone(progress), held, logged };
+        let shared = Shared { own_id, start, held, logged };
         let links = Self { shared: Arc::new(shared) };
         for member in members {
             links.reach(member.id, member.addr);
@@ -78,11 +74,6 @@ impl<E: Env> Links<E> {
     /// This member.
     pub(crate) fn own_id(&self) -> u64 {
         self.shared.own_id
-    }
-
-    /// Whether several proposals are pending, so that more entries are likely to follow.
-    pub(crate) fn is_busy(&self) -> bool {
-        1 < self.shared.progress.proposals.load(Ordering::Relaxed)
     }
 
     /// The link to a peer, `None` when it is not a peer.

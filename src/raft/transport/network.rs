@@ -56,12 +56,13 @@ static APPEND_WAIT: Knob<Duration> = Knob::new(
     Duration::from_secs(1),
     Duration::from_secs(15),
 );
-/// How long a request that only announces a commit waits for entries to travel with, under load.
+/// How long a request that only announces a commit waits for entries to travel with. A read need not
+/// wait for it, because the heartbeat of its barrier carries the commit index too.
 static COMMIT_LINGER: Knob<Duration> = Knob::new(
     "raft.network.commit_linger",
+    Duration::from_millis(20),
     Duration::from_millis(1),
-    Duration::from_millis(1),
-    Duration::from_millis(10),
+    Duration::from_millis(50),
 );
 /// Pause before an unreachable peer is tried again.
 static UNREACHABLE_PAUSE: Knob<Duration> = Knob::new(
@@ -179,19 +180,16 @@ impl<E: Env> Client<E> {
 /// Replaces a request without entries by its successor, if that follows within [`COMMIT_LINGER`].
 /// The successor continues from the same entry and carries a commit index that is at least as new.
 fn merge_commits<E: Env>(
-    links: Links<E>,
     requests: impl Stream<Item = AppendEntriesRequest<TC<E::Rt>>> + Send + Unpin + 'static,
 ) -> BoxStream<'static, AppendEntriesRequest<TC<E::Rt>>> {
-    let state = (links, requests.fuse());
-    Box::pin(futures_util::stream::unfold(state, |(links, mut requests)| async move {
+    Box::pin(futures_util::stream::unfold(requests.fuse(), |mut requests| async move {
         let mut request = requests.next().await?;
         if request.entries.is_empty()
-            && links.is_busy()
             && let Ok(Some(next)) = E::Rt::timeout(COMMIT_LINGER.get(), requests.next()).await
         {
             request = next;
         }
-        Some((request, (links, requests)))
+        Some((request, requests))
     }))
 }
 
@@ -229,7 +227,7 @@ impl<E: Env> RaftNetworkV2<TC<E::Rt>> for Client<E> {
         S: Stream<Item = AppendEntriesRequest<TC<E::Rt>>> + OptionalSend + Unpin + 'static,
     {
         let requests = match self.lane {
-            Lane::Log => merge_commits(self.links.clone(), input),
+            Lane::Log => merge_commits::<E>(input),
             Lane::Control | Lane::Bulk => Box::pin(input),
         };
         stream_append_sequential(self, requests, option)

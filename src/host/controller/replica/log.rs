@@ -23,6 +23,12 @@ use super::{Replica, isolate};
 /// How long a proposal or a read waits for the end of a stall.
 const STALL_WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// [`OrderedLog::propose`] or [`OrderedLog::propose_deferrable`].
+type Propose<E> = for<'a> fn(
+    &'a (dyn OrderedLog<E> + 'static),
+    Vec<u8>,
+) -> Pending<'a, Result<Reply, ProposeError>>;
+
 /// Corrects Raft's status by the replica's position.
 struct View {
     position: SharedPosition,
@@ -83,11 +89,16 @@ impl<E: Env> StampedLog<E> {
     }
 
     /// Proposes a command in `term`. Returns `None` if it was discarded for another's panic.
-    async fn attempt(&self, term: u64, command: &[u8]) -> Result<Option<Reply>, ProposeError> {
+    async fn attempt(
+        &self,
+        term: u64,
+        command: &[u8],
+        propose: Propose<E>,
+    ) -> Result<Option<Reply>, ProposeError> {
         let position = self.wait(|now| now.stall.is_none()).await;
         let position = position.filter(|_| self.leading() == Some(term));
         let applied = position.ok_or(ProposeError::NotLeader { leader: None })?.applied;
-        let reply = self.log.propose(Stamp::new(applied, self.build).attach(command)).await?;
+        let reply = propose(&*self.log, Stamp::new(applied, self.build).attach(command)).await?;
         if reply.term != term {
             return Err(ProposeError::Unknown);
         }
@@ -104,19 +115,26 @@ impl<E: Env> StampedLog<E> {
         Ok((reply.bytes == PANICKED).then_some(Reply { bytes, ..reply }))
     }
 
-    async fn propose_stamped(&self, command: Vec<u8>) -> Result<Reply, ProposeError> {
+    async fn propose_stamped(
+        &self,
+        command: Vec<u8>,
+        propose: Propose<E>,
+    ) -> Result<Reply, ProposeError> {
+        if !self.view.position.get().has_stamps {
+            return propose(&*self.log, command).await;
+        }
         let term = self.leading().ok_or(ProposeError::NotLeader { leader: None })?;
         if Arc::strong_count(&self.turn) > 1 {
             drop(self.turn.lock().await);
         }
-        if let Some(reply) = self.attempt(term, &command).await? {
+        if let Some(reply) = self.attempt(term, &command, propose).await? {
             return Ok(reply);
         }
         flurm_base::sometimes!("a command behind a panic was proposed again");
         let turn = Arc::clone(&self.turn);
         let _turn = turn.lock().await;
         loop {
-            if let Some(reply) = self.attempt(term, &command).await? {
+            if let Some(reply) = self.attempt(term, &command, OrderedLog::propose).await? {
                 return Ok(reply);
             }
         }
@@ -125,10 +143,11 @@ impl<E: Env> StampedLog<E> {
 
 impl<E: Env> OrderedLog<E> for StampedLog<E> {
     fn propose(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>> {
-        match self.view.position.get().has_stamps {
-            true => Box::pin(self.propose_stamped(command)),
-            false => self.log.propose(command),
-        }
+        Box::pin(self.propose_stamped(command, OrderedLog::propose))
+    }
+
+    fn propose_deferrable(&self, command: Vec<u8>) -> Pending<'_, Result<Reply, ProposeError>> {
+        Box::pin(self.propose_stamped(command, OrderedLog::propose_deferrable))
     }
 
     /// The entries up to the returned index are final, or discarded by one of them.

@@ -412,7 +412,14 @@ impl<E: Env> Controller<E> {
             Err(refusal) => return Ok(Reply::Refused(refusal)),
         };
         let traced = super::trace::propose(self, command);
-        match self.inner.raft.propose(bytes).await {
+        let proposal = match command {
+            // These only keep a delivered order from being repeated.
+            Command::LaunchConfirmed { .. } | Command::NewsTold { .. } => {
+                self.inner.raft.propose_deferrable(bytes)
+            }
+            _ => self.inner.raft.propose(bytes),
+        };
+        match proposal.await {
             Ok(reply) => {
                 let reply = Replica::reply(&reply.bytes).expect("this process encoded the reply");
                 if let Some(traced) = traced {

@@ -148,6 +148,10 @@ impl<N: Clone> JobView<N> {
         self.base == JobBase::Pending
     }
 
+    pub(crate) fn is_running(&self) -> bool {
+        self.base == JobBase::Running
+    }
+
     /// Returns a copy with renamed nodes.
     pub(crate) fn renamed<M>(&self, mut name: impl FnMut(&N) -> M) -> JobView<M> {
         let Self { base, launch, held, requeue, kill, batch, .. } = *self;

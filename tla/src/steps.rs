@@ -525,8 +525,9 @@ impl Subject<'_> {
 
     fn describe_kill(&self, signal: u16, flags: u16, about: &mut CommandView) {
         about.kind = "kill";
-        let waits = self.before.is_some_and(|known| known.view.is_pending());
-        if signal == SIGKILL && (waits || flags & KILL_PARTS == 0) {
+        // Only a job that runs has parts that can be killed alone (`job_signal`).
+        let runs = |it: &Known| it.view.is_running() && !it.configuring;
+        if signal == SIGKILL && (flags & KILL_PARTS == 0 || !self.before.is_none_or(runs)) {
             about.marks.insert("kills");
         }
     }

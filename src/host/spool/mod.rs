@@ -165,6 +165,11 @@ impl AttemptDir {
         self.path.join("callback")
     }
 
+    /// Left by a step daemon that exits because its lease has run out, possibly as soon as it starts.
+    pub(crate) fn expired(&self) -> PathBuf {
+        self.path.join("expired")
+    }
+
     /// The attempt's private directories, if `NamespaceType` is set.
     pub(crate) fn namespace(&self) -> PathBuf {
         self.path.join("namespace")

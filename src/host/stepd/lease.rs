@@ -63,6 +63,9 @@ pub(super) async fn enforce<E: Env>(
     flurm_base::sometimes!("a step daemon enforced the end of a lease");
     let container = env.proc().container(container).await.map_err(StepError::Container)?;
     kill_remaining::<E>(&container).await;
+    // Without it, the node daemon may wait some time for this process to start.
+    let _failure =
+        E::Rt::timeout(READ_MAX, Box::pin(env.fs().put(&dir.expired(), b"", 0o600))).await;
     Err(StepError::LeaseExpired)
 }
 

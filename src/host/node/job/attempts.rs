@@ -201,7 +201,7 @@ impl<E: Env> Attempt<E> {
             if has(daemon, &dir.end()).await || !is_new && !self.is_fresh() {
                 return;
             }
-            if died_in_callback(daemon.env(), dir).await {
+            if has_aborted(daemon, dir).await {
                 return;
             }
             if !has(daemon, &dir.launch()).await {
@@ -316,7 +316,7 @@ pub(crate) async fn wait_for_stepd_start<E: Env>(daemon: &NodeDaemon<E>, dir: &A
         if daemon.env().net().connect(&Addr::Local(dir.socket())).await.is_ok() {
             return;
         }
-        if died_in_callback(daemon.env(), dir).await {
+        if has_aborted(daemon, dir).await {
             return;
         }
         if !has(daemon, &dir.launch()).await {
@@ -326,6 +326,11 @@ pub(crate) async fn wait_for_stepd_start<E: Env>(daemon: &NodeDaemon<E>, dir: &A
         flurm_base::sometimes!("an attempt was ended before its step daemon had started");
         E::Rt::sleep(POLL_INTERVAL.get()).await;
     }
+}
+
+/// Whether a step daemon has started, and exits without an exit record.
+async fn has_aborted<E: Env>(daemon: &NodeDaemon<E>, dir: &AttemptDir) -> bool {
+    died_in_callback(daemon.env(), dir).await || has(daemon, &dir.expired()).await
 }
 
 /// Waits until the extern step has started, for a prolog that runs inside it. The batch launch that

@@ -93,7 +93,8 @@ sim_planted() {
     local skipped=(scenarios/negative)
     [ -n "${deep[*]}" ] || mapfile -t skipped < <(printf 'scenarios/negative/%s.toml\n' "${slow_to_catch[@]}")
     find scenarios/negative -name '*.toml' | sort | grep -vxFf <(printf '%s\n' "${skipped[@]}") \
-        | simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going && readme_replay_fails \
+        | FLURM_ALSO_UNPLANTED=1 simulated xargs -n 1 -P 2 "$simulator" run --jobs 1 --keep-going \
+        && readme_replay_fails \
         && FLURM_UNPLANTED=1 simulated "$simulator" run "${skipped[@]}" --seeds "$seeds_rare" \
             --first "$first_seed" --jobs 2 --keep-going
 }

@@ -56,9 +56,9 @@ pub(super) fn check_action(model: &Model<'_>, action: &JobAction<'_>) -> Result<
 fn fits(error: Errno, status: &JobStatus) -> bool {
     let has_ended = status.is_finished() || status.is_completing();
     match error {
-        Errno::ESLURM_INVALID_JOB_ID | Errno::ESLURM_ALREADY_DONE | Errno::ESLURM_JOB_FINISHED => {
-            has_ended
-        }
+        Errno::ESLURM_INVALID_JOB_ID | Errno::ESLURM_ALREADY_DONE => has_ended,
+        // Slurm gives this answer also to a new time limit for a job in its grace time.
+        Errno::ESLURM_JOB_FINISHED => has_ended || status.grace_end.is_some(),
         Errno::ESLURM_JOB_PENDING => status.base() == PENDING,
         Errno::ESLURM_JOB_NOT_PENDING => status.state != PENDING,
         Errno::ESLURM_JOB_NOT_RUNNING => status.state != RUNNING,

@@ -53,6 +53,8 @@ static RPC_TIMEOUT: Knob<Duration> = Knob::new(
     Duration::from_secs(2),
     Duration::from_secs(20),
 );
+/// A node confirms a suspension only after its pause between SIGTSTP and SIGSTOP, which each retry repeats.
+const SUSPEND_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// Tries to commit a result on which `apply` panics, and the pause between them: an hour in all.
 const COMMIT_TRIES_MAX: u32 = 720;
@@ -232,7 +234,11 @@ pub(crate) async fn call_node_in<E: Env>(
     let resolver = controller.setup().resolver();
     let addr = resolver.resolve(&host, port).await.map_err(OrderError::Unresolved)?;
     let reader = controller.setup().slurmd_uid();
-    let reply = rpc.call_in(release, addr, message, reader, RPC_TIMEOUT.get()).await;
+    let timeout = match message {
+        Message::RequestSuspendInt(_) => RPC_TIMEOUT.get().max(SUSPEND_TIMEOUT_MIN),
+        _ => RPC_TIMEOUT.get(),
+    };
+    let reply = rpc.call_in(release, addr, message, reader, timeout).await;
     let reply = reply.inspect_err(|_| resolver.expire(&host))?;
     record_response(controller, node);
     Ok(reply)

@@ -63,7 +63,7 @@ pub(crate) struct Kind {
     never: Names,
 }
 
-/// What the placeholders of `requests.toml` stand for in one request.
+/// The values of the placeholders of `requests.toml` for one request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Context {
     pub(crate) now_s: i64,

@@ -1,4 +1,4 @@
-//! What a node's ledger must hold on disk when it starts a script and when it confirms an end
+//! Checks that a node's ledger is durable before it starts a script or confirms an end
 //! (docs/decisions/node-ledger.md).
 
 use flurm_base::{AttemptId, JobId};

@@ -525,7 +525,7 @@ impl Disk {
         })
     }
 
-    /// What a power loss is sure to leave of the first file with this name in any directory.
+    /// The synced contents of the first file with this name in any directory.
     pub(crate) fn durable(&self, name: &str) -> Option<&[u8]> {
         match &self.items.get(self.directories().find_map(|dir| dir.durable.get(name))?)?.body {
             Body::File(content) => Some(&content.durable),

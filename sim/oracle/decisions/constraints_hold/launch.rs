@@ -1,4 +1,4 @@
-//! What precedes a script, and what it is given, byte for byte.
+//! Checks the preconditions of a batch launch, and the exact inputs of its script.
 
 use super::super::same;
 use super::{Start, text};

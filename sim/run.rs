@@ -31,8 +31,9 @@ const CLIENT_PORT: u16 = 6817;
 const PEER_PORT: u16 = 6830;
 /// Number of login hosts, on which clients run.
 pub const LOGINS: u8 = 2;
-/// Time after the last job within which the stores must be complete. They roll up once a minute.
-const AUDIT_MAX: Nanos = 75 * SECOND;
+/// Time after the last job within which the stores must be complete. A controller waits two minutes
+/// for a reply that a cut link has lost, and the stores roll up once a minute.
+const AUDIT_MAX: Nanos = 195 * SECOND;
 /// Pause between two readings of the accounting stores.
 const AUDIT_PAUSE: Nanos = 5 * SECOND;
 

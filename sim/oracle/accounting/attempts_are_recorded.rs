@@ -36,7 +36,7 @@ struct Run<'a> {
 #[derive(Default)]
 struct Evidence<'a> {
     runs: Vec<Run<'a>>,
-    /// The last listing of each attempt, by restart count.
+    /// The last listing of each attempt, by the number of attempts before it.
     listed: BTreeMap<u32, &'a SeenJob>,
 }
 
@@ -44,6 +44,11 @@ fn evidence(history: &History) -> BTreeMap<u32, Evidence<'_>> {
     let mut jobs: BTreeMap<u32, Evidence<'_>> = BTreeMap::new();
     let script = |process: &JobProcess| {
         process.job.filter(|_| process.task.is_none() && !process.left_behind)
+    };
+    // As in Slurm's `job_array_split`, a task begins with the restart count of its array's record.
+    let inherited = |job| {
+        let first = history.evidence.states_of(job).next();
+        first.filter(|(_, it)| it.submission != job).map_or(0, |(_, it)| u32::from(it.restarts))
     };
     for (at, effect) in history.effects() {
         let now = history.wall_s(*at);
@@ -64,7 +69,9 @@ fn evidence(history: &History) -> BTreeMap<u32, Evidence<'_>> {
             }
             Effect::Listed { jobs: listing, .. } => {
                 for seen in listing {
-                    jobs.entry(seen.job).or_default().listed.insert(seen.restarts, seen);
+                    let inherited = if seen.restarts > 0 { inherited(seen.job) } else { 0 };
+                    let restarts = seen.restarts.saturating_sub(inherited);
+                    jobs.entry(seen.job).or_default().listed.insert(restarts, seen);
                 }
             }
             _ => {}

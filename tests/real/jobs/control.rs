@@ -311,7 +311,8 @@ fn termination_message_goes_to_stderr() {
         let options = ["-e", "errors", "-w", "n1"];
         let runs = cluster.work().join("runs");
         let second = "srun sh -c 'echo yes > runs; exec sleep 600'";
-        let id = client.sbatch(&options, &format!("srun true; {second}"));
+        // Without the trap, srun is killed with the script, perhaps before it has printed.
+        let id = client.sbatch(&options, &format!("trap : TERM; srun true; {second}"));
         first_text(&runs);
         fs::remove_file(&runs).unwrap();
         let steps = client.run("scontrol", &["show", "step"]).ok();

@@ -522,7 +522,8 @@ async fn clean_up<E: Env>(
         Box::pin(notify(&attempt, &attempt.dir(), text)).await;
     }
     let is_abrupt = ended.as_ref().is_some_and(|ended| ended.is_abrupt);
-    for part in parts.iter().filter(|_| !is_abrupt || signal != signals::TERM) {
+    // The steps come first: an srun in the script must print their messages before it is killed.
+    for part in parts.iter().rev().filter(|_| !is_abrupt || signal != signals::TERM) {
         stepd_client::announce_termination(daemon.env(), &part.dir.socket(), signal).await;
         if let Some(text) = message.filter(|_| signal == signals::FAILURE && part.step.is_some()) {
             Box::pin(notify(&attempt, &part.dir, &format!("*** REASON: {text} ***"))).await;

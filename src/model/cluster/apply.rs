@@ -43,6 +43,7 @@ use std::collections::BTreeSet;
 use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::index::{Holder, over_time_limit_of};
+use crate::cluster::job_keys::JobKeys;
 use crate::{
     Addition, Allocation, Applied, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Event, Job,
     JobBase, JobFlags, Node, NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply,
@@ -151,14 +152,16 @@ impl Cluster {
     ) -> R {
         let job = self.jobs.get_mut(&id).expect("the job to change exists");
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
-        self.index.update_record(job, over, false);
+        let keys = JobKeys::of(job, over);
+        self.index.update_record(job, false);
         let (holder, allocation) = (Holder::of(job), job.allocation.clone());
         let spec = std::sync::Arc::clone(&job.spec);
         let result = change(job, &self.nodes);
         update_completing(job);
         self.touched.0.push(id);
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
-        self.index.update_record(job, over, true);
+        self.index.replace_keys(keys, JobKeys::of(job, over));
+        self.index.update_record(job, true);
         self.index.update_shares((holder, allocation.as_deref()), job);
         self.jobs.reshare(&id, &spec);
         self.updated.jobs = self.updated.jobs.max(at);
@@ -173,7 +176,8 @@ impl Cluster {
         let job = self.jobs.get_mut(&id).expect("the job to change exists");
         let over = over_time_limit_of(&self.partitions, &self.settings, job);
         let is_own = |share: &NodeAllocation| share.node == *node && share.is_open();
-        self.index.update_record(job, over, false);
+        let keys = JobKeys::of(job, over);
+        self.index.update_record(job, false);
         if let Some(share) = job.allocation.iter().flat_map(|all| all.all()).find(|it| is_own(it)) {
             self.index.count_share(Holder::of(job), share, false);
         }
@@ -181,7 +185,8 @@ impl Cluster {
         let freed = share.map(|share| share.state = NodeAllocationState::Freed).is_some();
         update_completing(job);
         self.touched.0.push(id);
-        self.index.update_record(job, over, true);
+        self.index.replace_keys(keys, JobKeys::of(job, over));
+        self.index.update_record(job, true);
         self.updated.jobs = self.updated.jobs.max(at);
         freed
     }

@@ -11,13 +11,14 @@ use crate::assoc::accrual_index::AccrualIndex;
 use crate::assoc::association::Directory;
 use crate::assoc::limits::submitted::SubmittedJobs;
 use crate::cluster::data;
+use crate::cluster::job_keys::{JobKeys, KeyLists};
 use crate::job::dependency::dependents::Dependents;
-use crate::job::dependency::singleton::JobsByName;
+use crate::job::dependency::singleton::NameKey;
 use crate::resources::cores::CoreUse;
 use crate::{
-    Allocation, ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Launch, Limit,
-    Node, NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName,
-    Settings, annotation,
+    Allocation, ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Limit, Node,
+    NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName, Settings,
+    annotation,
 };
 
 /// Pending and running job counts of one user.
@@ -108,7 +109,7 @@ pub(crate) struct Index {
     pub(crate) cores_per_gpu: Shared<BTreeMap<NodeName, u16>>,
     pub(crate) arrays: OrdMap<JobId, ArrayIndex>,
     pub(crate) dependents: Dependents,
-    pub(crate) names: JobsByName,
+    pub(crate) names: OrdSet<NameKey>,
     pub(crate) directory: Shared<Directory>,
     /// Maintained only while a limit on pending and running jobs exists.
     pub(crate) submitted: Option<SubmittedJobs>,
@@ -138,10 +139,14 @@ impl Index {
     /// Builds all indexes from the state.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         let mut index = Self::default();
+        let mut keys = KeyLists::default();
         for job in cluster.jobs.values() {
             let over = over_time_limit_of(&cluster.partitions, &cluster.settings, job);
-            index.insert(job, over);
+            keys.push(JobKeys::of(job, over));
+            index.update_record(job, true);
+            index.count_shares(job, true);
         }
+        keys.insert_into(&mut index);
         for (id, steps) in cluster.steps.iter() {
             index.update_steps(*id, cluster.owner_of(*id), steps, true);
         }
@@ -265,21 +270,22 @@ impl Index {
 
     /// Indexes a job.
     pub(crate) fn insert(&mut self, job: &Job, over_time: Limit) {
-        self.update_record(job, over_time, true);
+        self.replace_keys(JobKeys::default(), JobKeys::of(job, over_time));
+        self.update_record(job, true);
         self.count_shares(job, true);
     }
 
     /// Removes a job; `job` and `over_time` must be unchanged since it was inserted.
     pub(crate) fn remove(&mut self, job: &Job, over_time: Limit) {
-        self.update_record(job, over_time, false);
+        self.replace_keys(JobKeys::of(job, over_time), JobKeys::default());
+        self.update_record(job, false);
         self.count_shares(job, false);
     }
 
-    /// Adds or removes a job's entries, except those of its nodes.
-    pub(crate) fn update_record(&mut self, job: &Job, over_time: Limit, add: bool) {
-        self.update_sets(job, over_time, add);
+    /// Adds or removes a job's entries, except its [`JobKeys`] and those of its nodes.
+    pub(crate) fn update_record(&mut self, job: &Job, add: bool) {
+        self.count_records(job, add);
         self.count(job, add);
-        self.names.count(job, add);
         if let Some(submitted) = &mut self.submitted {
             submitted.count(job, add);
         }
@@ -299,24 +305,9 @@ impl Index {
         }
     }
 
-    fn update_queue(&mut self, job: &Job, add: bool) {
-        if job.is_startable() {
-            put(&mut self.pending, (Reverse(job.priority), job.submit, job.id), add);
-            if let Some(begin) = job.spec.begin {
-                put(&mut self.begins, (begin, job.id), add);
-            }
-        }
-        if job.has_kept_nodes() {
-            put(&mut self.keeping, job.id, add);
-        }
-    }
-
-    fn update_sets(&mut self, job: &Job, over_time: Limit, add: bool) {
-        let id = job.id;
+    fn count_records(&mut self, job: &Job, add: bool) {
         crate::job::array::count(&mut self.arrays, job, add);
         self.dependents.count(job, add);
-        put(&mut self.attempts, (job.attempt, id), add);
-        put(&mut self.owners, (job.spec.uid, id), add);
         let records = u64::from(job.tasks_waiting().max(1));
         let counted = |sum: u64| if add { sum + records } else { sum - records };
         self.jobs_with_tasks = counted(self.jobs_with_tasks);
@@ -329,50 +320,6 @@ impl Index {
             if *count == 0 {
                 self.reserved_jobs.remove(name);
             }
-        }
-        self.update_queue(job, add);
-        if let Some(due) = end_due(job, over_time) {
-            put(&mut self.deadlines, (due, id), add);
-        }
-        if let Some(due) = job.warning_due() {
-            put(&mut self.warnings, (due, id), add);
-        }
-        if job.burst.as_ref().is_some_and(|burst| burst.stage != crate::BurstStage::Over) {
-            put(&mut self.bursting, id, add);
-        }
-        if job.programs.any() {
-            put(&mut self.programs, id, add);
-        }
-        if !job.unready.is_empty() {
-            put(&mut self.unready, id, add);
-        }
-        if !job.letters.is_empty() {
-            put(&mut self.mailing, id, add);
-        }
-        if let Some((due, _)) = job.mark_next() {
-            put(&mut self.marks, (due, id), add);
-        }
-        if let Launch::Needed { .. } = job.launch {
-            put(&mut self.launching, id, add);
-        }
-        if !job.signals.is_empty() {
-            put(&mut self.signalling, id, add);
-        }
-        if job.suspension.as_ref().is_some_and(|last| !last.untold.is_empty()) {
-            put(&mut self.suspending, id, add);
-        }
-        if let (true, Some(end)) = (job.is_finished(), job.end) {
-            put(&mut self.finished, (end, id), add);
-        }
-        let Some(allocation) = &job.allocation else { return };
-        if allocation.is_open() {
-            put(&mut self.holding, id, add);
-        }
-        let ending = |share: &crate::NodeAllocation| {
-            matches!(share.state, NodeAllocationState::Ending { .. })
-        };
-        if allocation.all().any(ending) {
-            put(&mut self.ending, id, add);
         }
     }
 
@@ -531,7 +478,7 @@ pub(crate) fn over_time_limit_of(
     own.unwrap_or(settings.over_time_limit)
 }
 
-fn put<T: Ord + Clone>(set: &mut OrdSet<T>, value: T, add: bool) {
+pub(super) fn put<T: Ord + Clone>(set: &mut OrdSet<T>, value: T, add: bool) {
     let changed = if add { set.insert(value).is_none() } else { set.remove(&value).is_some() };
     assert!(changed, "an index and the state disagree");
 }

@@ -7,6 +7,7 @@ mod dispatch;
 pub(crate) mod epoch;
 pub(crate) mod import;
 pub(crate) mod index;
+mod job_keys;
 pub(crate) mod jobs;
 pub(crate) mod orders;
 pub(crate) mod pool;

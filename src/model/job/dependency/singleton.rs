@@ -1,32 +1,20 @@
 //! `--dependency=singleton`: a job waits for the earlier jobs of the same name and user.
 
 use flurm_base::{JobId, fnv1a, work};
-use imbl::OrdSet;
 
 use crate::{Allocation, Cluster, Job, JobBase};
 
-/// The pending, running and suspended jobs by UID and hash of the name. Within those, pending jobs
-/// come last and in order of ID, so the first entry is the one most likely to block a singleton.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct JobsByName(OrdSet<(u32, u32, bool, JobId)>);
-
-impl JobsByName {
-    /// Adds a job to the index, or removes it.
-    pub(crate) fn count(&mut self, job: &Job, add: bool) {
-        if job.base.is_terminal() {
-            return;
-        }
-        let is_pending = job.base == JobBase::Pending;
-        let key = (job.spec.uid, fnv1a(job.spec.name.bytes()), is_pending, job.id);
-        if add {
-            self.0.insert(key);
-        } else {
-            self.0.remove(&key);
-        }
-    }
-}
+/// Orders the pending, running and suspended jobs by UID and hash of the name. Within those, pending
+/// jobs come last and in order of ID, so the first entry is the one most likely to block a singleton.
+pub(crate) type NameKey = (u32, u32, bool, JobId);
 
 impl Job {
+    pub(crate) fn name_key(&self) -> Option<NameKey> {
+        let is_pending = self.base == JobBase::Pending;
+        let key = || (self.spec.uid, fnv1a(self.spec.name.bytes()), is_pending, self.id);
+        (!self.base.is_terminal()).then(key)
+    }
+
     /// Whether it is pending, and blocks the singletons of its name that have higher IDs.
     pub(super) fn blocks_later_singletons(&self) -> bool {
         let holds = self.allocation.as_deref().is_some_and(Allocation::is_open);
@@ -43,7 +31,7 @@ impl Cluster {
         last: JobId,
     ) -> impl Iterator<Item = &'c Job> {
         let hash = fnv1a(name.bytes());
-        let keys = self.index.names.0.range((uid, hash, false, JobId(0))..=(uid, hash, true, last));
+        let keys = self.index.names.range((uid, hash, false, JobId(0))..=(uid, hash, true, last));
         let jobs = keys.inspect(|_| work::tick()).map(|(.., id)| &self.jobs[id]);
         jobs.filter(move |job| job.spec.name == name)
     }

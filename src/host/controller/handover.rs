@@ -3,6 +3,7 @@
 //! The leader first turns new requests away, which makes their controllers hold them, and finishes
 //! those that it has begun. So no proposal is left with an unknown outcome.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use flurm_rt::{AsyncRuntime, Env};
@@ -67,7 +68,9 @@ pub(crate) async fn step_down<E: Env>(
     let needed = status.last_log.unwrap_or(0).saturating_sub(BEHIND_MAX);
     let able = others.iter().zip(answers).filter_map(|(id, answer)| match answer {
         Some(Answer::Index(last)) if needed <= last => {
-            Some((is_listed(controller, *id), last, *id))
+            // Clients try the controllers in order, and the first one forwards unless it leads.
+            let position = Reverse(controller.setup().position_of(*id).unwrap_or(usize::MAX));
+            Some((is_listed(controller, *id), last, position, *id))
         }
         _ => None,
     });

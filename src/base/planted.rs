@@ -197,6 +197,7 @@ pub const KNOWN: &[(&str, &str)] = &[
         "model_snapshot_forgets_request_keys",
         "a submission repeated after a restart is a second job",
     ),
+    ("model_starts_another_submission", "an early start goes to the job that took its ID"),
     ("model_starts_beside_orphans", "a node gets new jobs while orphaned attempts are terminating"),
     ("model_starts_during_epilogs", "a node gets new jobs while it runs an epilog"),
     ("model_starts_on_drained_nodes", "a node that an operator drained gets new jobs"),

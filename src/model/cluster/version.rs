@@ -134,7 +134,7 @@ impl Cluster {
             ClusterAct::LeaseFenced(holder) => return Ok(self.lease_fenced(cx, holder)),
             ClusterAct::PurgeExpired => match cx.addition {
                 Some(crate::Addition::Settings(new)) => self.setting_details = new.clone().into(),
-                Some(crate::Addition::StepKiller(_)) | None => self.purge_expired(cx.at),
+                _ => self.purge_expired(cx.at),
             },
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(cx, *id)),
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(cx, *id)),

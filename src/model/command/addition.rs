@@ -1,6 +1,7 @@
 //! Commands, arguments and settings that are newer than [`Command`] and [`crate::Settings`], which are
 //! released and cannot grow.
 
+use flurm_base::RequestKey;
 use serde::{Deserialize, Serialize};
 
 use crate::{Cluster, Command, CommandTexts, NodeName};
@@ -34,6 +35,9 @@ pub enum Addition {
     Settings(SettingDetails),
     /// For [`Command::SignalStep`] with SIGKILL: the UID of the sender, for accounting.
     StepKiller(u32),
+    /// For [`Command::Schedule`] and [`Command::ScheduleSelected`] that were planned before a
+    /// submission was committed: its key. The command is stale unless it starts that job.
+    Submission(RequestKey),
 }
 
 /// The settings from cluster version 27. Stored: append fields.
@@ -45,9 +49,10 @@ pub struct SettingDetails {
 }
 
 impl Addition {
-    pub(crate) const fn version_needed(&self) -> u8 {
+    /// The cluster version from which it can be proposed.
+    pub const fn version_needed(&self) -> u8 {
         match self {
-            Self::Settings(_) | Self::StepKiller(_) => {
+            Self::Settings(_) | Self::StepKiller(_) | Self::Submission(_) => {
                 crate::cluster::version::CLUSTER_VERSION_DETAILS
             }
         }
@@ -84,5 +89,28 @@ impl Cluster {
         self.setting_details.has_epilog
             && self.node_use(node).ending > 0
             && !flurm_base::planted::is("model_starts_during_epilogs")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Reply;
+    use crate::test_support::{ALICE, Fixture, spec};
+
+    #[test]
+    fn an_early_start_is_only_for_its_own_submission() {
+        let (own, other) = (RequestKey([1; 16]), RequestKey([2; 16]));
+        for (keys, starts) in [(&[own, other][..], true), (&[other, own], false), (&[other], false)]
+        {
+            let mut fixture = Fixture::new(1);
+            let submit = |key: &RequestKey| fixture.submit_with(Some(*key), ALICE, spec()).unwrap();
+            let first = Vec::from_iter(keys.iter().map(submit))[0];
+            let planned = vec![fixture.start_of(first, &["n1"])];
+            let start = Command::Schedule { at: fixture.now, starts: planned, reasons: Vec::new() };
+            let reply = fixture.apply(&start.with(Addition::Submission(own))).reply;
+            assert_eq!(reply != Reply::Stale, starts, "{keys:?}");
+            assert_eq!(fixture.job(first).allocation.is_some(), starts, "{keys:?}");
+        }
     }
 }

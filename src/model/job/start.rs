@@ -51,6 +51,12 @@ impl Cluster {
         selected: &[Vec<Chosen>],
         reasons: &[(JobId, Reason)],
     ) -> Reply {
+        if let Some(crate::Addition::Submission(key)) = cx.addition
+            && starts.iter().any(|start| self.submitted(key) != Some(start.job))
+            && !flurm_base::planted::is("model_starts_another_submission")
+        {
+            return Reply::Stale;
+        }
         let at = cx.at;
         let (mut started, mut refused, mut rest) = (Vec::new(), Vec::new(), starts);
         let over_limits = self.recheck_limits(at, starts);

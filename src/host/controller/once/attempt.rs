@@ -9,7 +9,8 @@ use flurm_rt::{Clock, Env};
 
 use super::Plan;
 use crate::controller::peers::Forwarded;
-use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::replica::isolate;
+use crate::controller::state::{Controller, ProposeFailure, Urgency};
 
 /// The requests that have an [`Attempt`] on this controller.
 pub(crate) type InFlight = Mutex<BTreeSet<RequestId>>;
@@ -74,6 +75,16 @@ impl<'a, E: Env> Attempt<'a, E> {
         plan: &Plan<'_>,
         command: Option<&Command>,
     ) -> Result<Reply, ProposeFailure> {
+        self.open_with(plan, command, Urgency::Prompt).await
+    }
+
+    /// Like [`Self::open`], for an entry that may be deferrable.
+    pub(crate) async fn open_with(
+        &self,
+        plan: &Plan<'_>,
+        command: Option<&Command>,
+        urgency: Urgency,
+    ) -> Result<Reply, ProposeFailure> {
         let controller = self.controller;
         let result = match (self.request, command) {
             (None, None) => Ok(Reply::Done),
@@ -82,7 +93,7 @@ impl<'a, E: Env> Attempt<'a, E> {
                 let version = controller.locked().cluster().version();
                 let at = controller.env().clock().wall();
                 let opening = request.opening(at, plan.encode(version), command.cloned());
-                match controller.propose(&opening).await {
+                match isolate::propose(controller, &opening, urgency).await {
                     // An abandoned attempt had its entry in flight. The next one follows its plan.
                     Ok(Reply::Repeated) => Err(ProposeFailure::Unknown),
                     other => other,

@@ -8,7 +8,7 @@ use flurm_model::{ClusterAct, Command, Errno, Refusal, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::future::join_all;
 
-use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::state::{Controller, ProposeFailure, Urgency};
 
 const DISCARDED: &str =
     "internal error in the controller; the request had no effect, and the log has the details";
@@ -38,12 +38,13 @@ enum Attempt {
 async fn attempt<E: Env>(
     controller: &Controller<E>,
     command: &Command,
+    urgency: Urgency,
 ) -> Result<Attempt, ProposeFailure> {
     let (backoff, clock) = (&controller.local().panic_backoff, controller.env().clock());
     if backoff.is_delayed(command.unwrapped(), clock.monotonic()) {
         return Ok(Attempt::Delayed);
     }
-    let reply = controller.append(command).await?;
+    let reply = controller.append(command, urgency).await?;
     if !is_discarded(&reply) {
         return Ok(Attempt::Applied(reply));
     }
@@ -57,8 +58,9 @@ async fn attempt<E: Env>(
 pub(crate) async fn propose<E: Env>(
     controller: &Controller<E>,
     command: &Command,
+    urgency: Urgency,
 ) -> Result<Reply, ProposeFailure> {
-    let is_new = match attempt(controller, command).await? {
+    let is_new = match attempt(controller, command, urgency).await? {
         Attempt::Applied(reply) => return Ok(reply),
         Attempt::Panicked => true,
         Attempt::Delayed => false,
@@ -87,11 +89,12 @@ async fn propose_parts<E: Env>(
             break;
         }
         flurm_base::sometimes!("a batch on which apply panicked was divided");
-        let attempts: Vec<_> = window.iter().map(|part| attempt(controller, part)).collect();
+        let attempts: Vec<_> =
+            window.iter().map(|part| attempt(controller, part, Urgency::Prompt)).collect();
         let outcomes = join_all(attempts).await;
         for (part, outcome) in window.iter().zip(outcomes) {
             let outcome = match outcome {
-                Err(ProposeFailure::Busy) => attempt(controller, part).await?,
+                Err(ProposeFailure::Busy) => attempt(controller, part, Urgency::Prompt).await?,
                 other => other?,
             };
             panics += usize::from(matches!(outcome, Attempt::Panicked));
@@ -118,7 +121,7 @@ async fn hold_jobs<E: Env>(
     };
     for (job, id) in jobs {
         let hold = Command::Quarantine { at: controller.env().clock().wall(), job, attempt: id };
-        match attempt(controller, &hold).await? {
+        match attempt(controller, &hold, Urgency::Prompt).await? {
             Attempt::Applied(Reply::Done) => {
                 tracing::error!("holding JobId={job}, because apply panics on its start")
             }

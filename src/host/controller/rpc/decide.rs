@@ -156,7 +156,7 @@ impl<E: Env> Drop for Permit<'_, E> {
 }
 
 /// Whether a scan of the jobs or nodes takes too long for an async worker.
-pub(super) fn is_large(cluster: &Cluster) -> bool {
+pub(crate) fn is_large(cluster: &Cluster) -> bool {
     let nodes = cluster.partitions().map(|partition| partition.conf.nodes.len()).max();
     is_many(cluster.jobs_count() + nodes.unwrap_or(0))
 }

@@ -7,13 +7,14 @@ use flurm_rt::{Clock, Env};
 use flurm_wire::records::BurstBufferStatus;
 use flurm_wire::{Errno, Message};
 
+use crate::controller::leader::scheduler::EarlyStart;
 use crate::controller::leader::{burst_buffer, trigger};
 use crate::controller::once::{Attempt, Plan};
 use crate::controller::rpc::decide::{self, internal_error};
 use crate::controller::rpc::leadership::Leadership;
 use crate::controller::rpc::reply::code;
 use crate::controller::rpc::{allocations, many, node_addresses};
-use crate::controller::state::{Controller, ProposeFailure};
+use crate::controller::state::{Controller, ProposeFailure, Urgency};
 use crate::controller::{accounting, admin, reconfigure, trace};
 use crate::task::contain_future;
 
@@ -107,7 +108,11 @@ async fn commit<E: Env>(
     }
     let (user_message, second) = (additions.user_message.clone(), additions.second.clone());
     let plan = Plan::One { kind: kind.clone(), user_message, second };
-    let reply = attempt.open(&plan, Some(command)).await?;
+    let open = |urgency| attempt.open_with(&plan, Some(command), urgency);
+    let reply = match EarlyStart::plan(controller, command).await {
+        Some(start) => Box::pin(start.commit(controller, open(Urgency::Deferrable))).await?,
+        None => open(Urgency::Prompt).await?,
+    };
     // A command that needs a later cluster version is refused without a commit.
     let is_refused = matches!(reply, Reply::Refused(_));
     if is_refused && command.encode_for(controller.locked().cluster()).is_err() {

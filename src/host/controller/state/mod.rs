@@ -105,6 +105,8 @@ pub(crate) struct Local {
     pub(crate) reloaded: AtomicU64,
     /// Held from decision to commit of a request that [`flurm_ctld::changes_association`].
     pub(crate) association_updates: futures_util::lock::Mutex<()>,
+    /// Held from the beginning of a scheduling pass until its starts are committed.
+    pub(crate) scheduling: futures_util::lock::Mutex<()>,
     record_allowances: Mutex<RecordAllowances>,
     /// Held from decision to commit of a request that changes nodes.
     pub(crate) node_lock: NodeLock,
@@ -170,6 +172,25 @@ impl<E: Env> Drop for ConfigLock<E> {
     fn drop(&mut self) {
         if self.acquired {
             self.controller.inner.local.configuring.store(false, Ordering::Release);
+        }
+    }
+}
+
+/// Whether a proposal may wait briefly for the next one, to share its round of replication.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Urgency {
+    Prompt,
+    Deferrable,
+}
+
+impl Urgency {
+    fn of(command: &Command, cluster: &Cluster) -> Self {
+        match command {
+            // These only keep a delivered order from being repeated.
+            Command::LaunchConfirmed { .. } | Command::NewsTold { .. } => Self::Deferrable,
+            // No job needs the resources. One that is submitted takes this entry along.
+            Command::EpilogComplete { .. } if cluster.pending_with_tasks() == 0 => Self::Deferrable,
+            _ => Self::Prompt,
         }
     }
 }
@@ -387,16 +408,21 @@ impl<E: Env> Controller<E> {
     /// Proposes a command and returns the result of applying it. One that needs a later cluster
     /// version is refused, and so is one on which `apply` panics.
     pub async fn propose(&self, command: &Command) -> Result<Reply, ProposeFailure> {
-        isolate::propose(self, command).await
+        let urgency = Urgency::of(command, self.locked().cluster());
+        isolate::propose(self, command, urgency).await
     }
 
     /// Commits this command as one entry, with its scripts and environments packed.
-    pub(super) async fn append(&self, command: &Command) -> Result<Reply, ProposeFailure> {
+    pub(super) async fn append(
+        &self,
+        command: &Command,
+        urgency: Urgency,
+    ) -> Result<Reply, ProposeFailure> {
         let mut packing = Packing::Incremental;
         loop {
             let packed = self.locked().cluster().pack(command, packing);
             let requires_texts = packed.as_ref().is_some_and(Command::requires_texts);
-            let reply = self.append_entry(packed.as_ref().unwrap_or(command)).await?;
+            let reply = self.append_entry(packed.as_ref().unwrap_or(command), urgency).await?;
             if !requires_texts || reply != Reply::Stale {
                 return Ok(reply);
             }
@@ -405,19 +431,20 @@ impl<E: Env> Controller<E> {
         }
     }
 
-    async fn append_entry(&self, command: &Command) -> Result<Reply, ProposeFailure> {
+    async fn append_entry(
+        &self,
+        command: &Command,
+        urgency: Urgency,
+    ) -> Result<Reply, ProposeFailure> {
         let encoded = command.encode_for(self.locked().cluster());
         let bytes = match encoded {
             Ok(bytes) => bytes,
             Err(refusal) => return Ok(Reply::Refused(refusal)),
         };
         let traced = super::trace::propose(self, command);
-        let proposal = match command {
-            // These only keep a delivered order from being repeated.
-            Command::LaunchConfirmed { .. } | Command::NewsTold { .. } => {
-                self.inner.raft.propose_deferrable(bytes)
-            }
-            _ => self.inner.raft.propose(bytes),
+        let proposal = match urgency {
+            Urgency::Prompt => self.inner.raft.propose(bytes),
+            Urgency::Deferrable => self.inner.raft.propose_deferrable(bytes),
         };
         match proposal.await {
             Ok(reply) => {

@@ -8,6 +8,7 @@
 //! A job on which a pass panics is held. After a panic that no job explains, passes pause for a
 //! growing time.
 
+mod early_start;
 mod pace;
 mod standby;
 mod work;
@@ -21,6 +22,7 @@ use flurm_model::{Cluster, Command, Job, Start};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use flurm_sched::{Backlog, Culprit, ForecastAudit, HeadHints};
 
+pub(crate) use self::early_start::EarlyStart;
 use self::pace::{Moment, Pace, Progress};
 pub(crate) use self::standby::Standby;
 use self::work::{Decisions, FullOutcome, Input};
@@ -93,6 +95,8 @@ impl<E: Env> Task<E> {
 
     /// Runs the passes that are due. Returns how long to sleep if the state does not change.
     async fn step(&mut self) -> Result<Span, ProposeFailure> {
+        let controller = self.controller.clone();
+        let _scheduling = controller.local().scheduling.lock().await;
         let wall = self.controller.env().clock().wall();
         if must_wait(self.controller.locked().cluster(), wall) {
             return Ok(SLEEP_MAX);

@@ -8,6 +8,7 @@ import argparse
 import multiprocessing
 import os
 import pwd
+import resource
 import signal
 import statistics
 import subprocess
@@ -17,7 +18,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 CLIENTS = Path(os.environ.get("FLURM_CACHE", "/var/cache/flurm")) / "side-26.05/host/bin"
@@ -26,6 +27,8 @@ RUN_SECONDS_MAX = 600
 # By default, slurmctld delays batch jobs by up to three seconds.
 SLURM_TUNING = "SchedulerParameters=batch_sched_delay=0,sched_min_interval=10000,sched_interval=1"
 ARRAY_TASKS, STEPS, SINGLE_JOBS, CONCURRENT_JOBS = 600, 150, 60, 600
+SCANCEL_THREADS = 10
+CORES = len(os.sched_getaffinity(0))
 HELD_JOB = ("sbatch", "--hold", "--output=/dev/null", "--wrap=true")
 
 Results = dict[str, float]
@@ -38,6 +41,8 @@ class System:
     name: str
     programs: Path
     options: tuple[str, ...]
+    # The index of the controller that is made the leader, among several.
+    leader: int | None = None
 
 
 def run(*command: str) -> str:
@@ -54,8 +59,34 @@ def seconds(action: Callable[[], object]) -> float:
     return time.perf_counter() - start
 
 
-def median_ms(samples: int, *command: str) -> float:
-    return 1000 * statistics.median(seconds(lambda: run(*command)) for _ in range(samples))
+@dataclass
+class Meter:
+    """Collects the measurements of one run.
+
+    A row's floor is its value if only the clients and munged took time: their CPU time, divided by
+    the cores that they can use.
+    """
+
+    munged: int
+    values: Results = field(default_factory=dict)
+    floors: Results = field(default_factory=dict)
+
+    def cpu_seconds(self) -> float:
+        clients = resource.getrusage(resource.RUSAGE_CHILDREN)
+        threads = Path(f"/proc/{self.munged}/task").glob("*/schedstat")
+        munged_ns = sum(int(thread.read_text().split()[0]) for thread in threads)
+        return clients.ru_utime + clients.ru_stime + munged_ns / 1e9
+
+    def latency(self, row: str, samples: int, *command: str, threads: int = 1) -> None:
+        before = self.cpu_seconds()
+        times = [seconds(lambda: run(*command)) for _ in range(samples)]
+        self.values[row] = 1000 * statistics.median(times)
+        self.floors[row] = 1000 * (self.cpu_seconds() - before) / samples / min(threads, CORES)
+
+    def rate(self, row: str, count: int, action: Callable[[], None], clients: int) -> None:
+        before = self.cpu_seconds()
+        self.values[row] = count / seconds(action)
+        self.floors[row] = count * min(clients, CORES) / (self.cpu_seconds() - before)
 
 
 def wait_for_empty_queue() -> None:
@@ -91,8 +122,19 @@ def submit_concurrently() -> None:
         list(clients.map(lambda _: run(*HELD_JOB), range(CONCURRENT_JOBS)))
 
 
-def measure(directory: Path) -> Results:
+def make_leader(directory: Path, index: int) -> None:
+    """Lets a controller lead. `scontrol takeover` names only backups, so it gets a list of its own."""
+    lines = (directory / "slurm.conf").read_text().splitlines(keepends=True)
+    hosts = [line for line in lines if line.startswith("SlurmctldHost=")]
+    others = [line for line in lines if line not in hosts]
+    conf = directory / "takeover.conf"
+    conf.write_text("".join([hosts[index - 1], hosts[index], *others]))
+    run("env", f"SLURM_CONF={conf}", f"{CLIENTS}/scontrol", "takeover", "1")
+
+
+def measure(directory: Path) -> Meter:
     """Takes one run's measurements. It drops the privileges of the calling process."""
+    meter = Meter(int((directory / "pid/munged").read_text().split()[0]))
     user = pwd.getpwnam(USER)
     os.setgroups([])
     os.setgid(user.pw_gid)
@@ -102,24 +144,21 @@ def measure(directory: Path) -> Results:
     # A timeout of `subprocess` would poll, which distorts short times.
     signal.alarm(RUN_SECONDS_MAX)
     run("srun", "--nodes=4", "true")
-    results = {
-        "`srun true`, ms": median_ms(31, "srun", "true"),
-        "`salloc true`, ms": median_ms(31, "salloc", "--quiet", "true"),
-    }
+    meter.latency("`srun true`, ms", 31, "srun", "true")
+    meter.latency("`salloc true`, ms", 31, "salloc", "--quiet", "true")
     wait_for_empty_queue()
-    results["Array tasks/s"] = ARRAY_TASKS / seconds(run_array)
-    results["Steps/s in one job"] = STEPS / seconds(run_steps)
+    meter.values["Array tasks/s"] = ARRAY_TASKS / seconds(run_array)
+    meter.rate("Steps/s in one job", STEPS, run_steps, clients=8)
     wait_for_empty_queue()
-    results["`sbatch`, ms"] = median_ms(SINGLE_JOBS, *HELD_JOB)
-    results["`sbatch`/s, four clients"] = CONCURRENT_JOBS / seconds(submit_concurrently)
+    meter.latency("`sbatch`, ms", SINGLE_JOBS, *HELD_JOB)
+    meter.rate("`sbatch`/s, four clients", CONCURRENT_JOBS, submit_concurrently, clients=4)
     for query in ("squeue",), ("sinfo",), ("sacct", "--starttime=now-1hour"), ("sshare", "--all"):
-        results[f"`{query[0]}`, ms"] = median_ms(31, *query)
-    results["Floor: `sbatch --version`, ms"] = median_ms(31, "sbatch", "--version")
-    results["Floor: one synced write, ms"] = sync_ms()
-    cancelled = SINGLE_JOBS + CONCURRENT_JOBS
-    results[f"`scancel` of {cancelled} jobs, ms"] = median_ms(1, "scancel", "--me")
+        meter.latency(f"`{query[0]}`, ms", 31, *query)
+    row = f"`scancel` of {SINGLE_JOBS + CONCURRENT_JOBS} jobs, ms"
+    meter.latency(row, 1, "scancel", "--me", threads=SCANCEL_THREADS)
     wait_for_empty_queue()
-    return results
+    meter.values["One synced write, ms"] = sync_ms()
+    return meter
 
 
 @contextmanager
@@ -135,12 +174,16 @@ def cluster(system: System, tool: Path) -> Iterator[Path]:
         start = [str(tool), "start", str(directory), "--nodes", "4", "--cpus", "4", *system.options]
         try:
             subprocess.run(start, env=environment, stdout=subprocess.DEVNULL, check=True)
+            if system.leader is not None:
+                make_leader(directory, system.leader)
             yield directory
         finally:
             subprocess.run([tool, "stop", directory], env=environment, check=False)
 
 
 def cell(values: list[float]) -> str:
+    if not values:
+        return ""
     median = statistics.median(values)
     digits = 0 if median >= 100 else 1
     return f"{median:.{digits}f} ({min(values):.{digits}f}–{max(values):.{digits}f})"  # noqa: RUF001
@@ -149,19 +192,20 @@ def cell(values: list[float]) -> str:
 def print_table(results: dict[str, list[Results]]) -> None:
     print("| Measurement |", " | ".join(results), "|")
     print("|---" * (1 + len(results)) + "|")
-    rows = next(iter(results.values()))[0]
-    for row in sorted(rows, key=lambda row: row.startswith("Floor")):
-        cells = (cell([one[row] for one in runs]) for runs in results.values())
+    for row in next(iter(results.values()))[0]:
+        cells = (cell([one[row] for one in runs if row in one]) for runs in results.values())
         print(f"| {row} |", " | ".join(cells), "|")
 
 
 def main() -> None:
     programs = Path(os.environ["FLURM_BIN_DIR"]).resolve()
+    three = ("--controllers", "3")
     known = {
         "slurm": System(
             "Slurm 26.05", programs, ("--real", "--controllers", "1", "--line", SLURM_TUNING)
         ),
-        "flurm3": System("FLURM, three controllers", programs, ("--controllers", "3")),
+        "flurm3": System("FLURM, three controllers", programs, three, leader=0),
+        "forwarded": System("FLURM, the second leads", programs, three, leader=1),
         "flurm1": System("FLURM, one controller", programs, ("--controllers", "1")),
     }
     parser = argparse.ArgumentParser(prog="ci/bench commands", description=__doc__)
@@ -173,9 +217,9 @@ def main() -> None:
         parser.error("--runs must be at least 1")
     systems = [known[name] for name in options.systems]
     if options.baseline:
-        systems.append(System("Baseline", options.baseline.resolve(), ("--controllers", "3")))
+        systems.append(System("Baseline", options.baseline.resolve(), three, leader=0))
     tool = programs / "flurm-cluster"
-    results: dict[str, list[Results]] = {system.name: [] for system in systems}
+    results: dict[str, list[Meter]] = {system.name: [] for system in systems}
     for number in range(1, options.runs + 1):
         for system in systems:
             print(f"run {number} of {options.runs}: {system.name}", file=sys.stderr)
@@ -184,7 +228,9 @@ def main() -> None:
                 ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as process,
             ):
                 results[system.name].append(process.submit(measure, directory).result())
-    print_table(results)
+    columns = {name: [meter.values for meter in runs] for name, runs in results.items()}
+    floors = [meter.floors for runs in results.values() for meter in runs]
+    print_table(columns | {"Floor": floors})
 
 
 if __name__ == "__main__":

@@ -41,7 +41,7 @@ fn clusters(options: &Options) -> Vec<(Variant, System, &[Release])> {
             clusters.extend(options.releases.chunks(served).map(|some| (variant, system, some)));
         }
     }
-    clusters
+    clusters.repeat(options.runs.get().into())
 }
 
 fn main() -> ExitCode {

@@ -1,10 +1,13 @@
 //! The command line, which selects a part of the matrix.
 
+use std::num::NonZeroU8;
+
 use flurm_tests::Release;
 
 pub(crate) const USAGE: &str = "\
-usage: ci/bench controller [--jobs N] [--variants LIST] [--systems LIST] [--releases LIST]
+usage: ci/bench controller [--jobs N] [--runs N] [--variants LIST] [--systems LIST] [--releases LIST]
   --jobs      pending jobs; 100000 by default, and at least 100
+  --runs      runs of each system, in turns; 1 by default
   --variants  some of workflow,plain,environment,accounting; workflow by default
   --systems   some of slurm,flurm3,flurm1
   --releases  some of 22.05,26.05: the release of the clients, and of slurmctld; 26.05 by default";
@@ -65,6 +68,7 @@ impl System {
 
 pub(crate) struct Options {
     pub(crate) jobs: u32,
+    pub(crate) runs: NonZeroU8,
     pub(crate) variants: Vec<Variant>,
     pub(crate) systems: Vec<System>,
     pub(crate) releases: Vec<Release>,
@@ -73,13 +77,18 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Self, String> {
         let (variants, systems) = (vec![Variant::Workflow], System::ALL.to_vec());
-        let mut options = Self { jobs: JOBS, variants, systems, releases: vec![Release::V26_05] };
+        let (runs, releases) = (NonZeroU8::MIN, vec![Release::V26_05]);
+        let mut options = Self { jobs: JOBS, runs, variants, systems, releases };
         while let Some(option) = arguments.next() {
             let mut value = || arguments.next().ok_or_else(|| format!("{option} needs a value"));
             match option.as_str() {
                 "--jobs" => {
                     let jobs = value()?.parse().ok().filter(|jobs| *jobs >= JOBS_MIN);
                     options.jobs = jobs.ok_or(format!("--jobs needs a number from {JOBS_MIN}"))?;
+                }
+                "--runs" => {
+                    options.runs =
+                        value()?.parse().or(Err("--runs needs a number from 1 to 255"))?;
                 }
                 "--variants" => options.variants = select(&value()?, &Variant::ALL, Variant::name)?,
                 "--systems" => options.systems = select(&value()?, &System::ALL, System::name)?,

@@ -23,7 +23,7 @@ impl Results {
         self.0.push((cell, row.to_owned(), value));
     }
 
-    /// Prints a Markdown table. FLURM's values are followed by their ratio to Slurm's.
+    /// Prints a Markdown table. FLURM's values are followed by their ratio to Slurm's in the same run.
     pub(crate) fn print_table(&self, options: &Options) {
         let of_release = |&release| options.systems.iter().map(move |&system| (release, system));
         let columns: Vec<(Release, System)> =
@@ -46,19 +46,31 @@ impl Results {
         }
     }
 
-    fn get(&self, cell: Cell, row: &str) -> Option<f64> {
-        self.0.iter().find(|it| it.0 == cell && it.1 == row).map(|it| it.2)
+    /// The value of each run.
+    fn values(&self, cell: Cell, row: &str) -> Vec<f64> {
+        self.0.iter().filter(|it| it.0 == cell && it.1 == row).map(|it| it.2).collect()
     }
 
     fn text(&self, cell: Cell, row: &str) -> String {
-        let Some(value) = self.get(cell, row) else { return "–".into() };
-        match self.get(Cell { system: System::Slurm, ..cell }, row) {
-            Some(slurm) if cell.system != System::Slurm && slurm > 0.0 => {
-                format!("{} ({:.2}×)", rounded(value), value / slurm)
-            }
-            _ => rounded(value),
+        let values = self.values(cell, row);
+        let slurm = self.values(Cell { system: System::Slurm, ..cell }, row);
+        let has_ratio = cell.system != System::Slurm
+            && slurm.len() == values.len()
+            && slurm.iter().all(|value| *value > 0.0);
+        let ratios = values.iter().zip(slurm).map(|(own, slurm)| own / slurm).collect();
+        match (summary(values), summary(ratios).filter(|_| has_ratio)) {
+            (Some(value), Some(ratio)) => format!("{value}; {ratio} ×"),
+            (value, _) => value.unwrap_or_else(|| "–".into()),
         }
     }
+}
+
+/// The median, and the range if the values differ.
+fn summary(mut values: Vec<f64>) -> Option<String> {
+    values.sort_by(f64::total_cmp);
+    let (least, most) = (rounded(*values.first()?), rounded(*values.last()?));
+    let median = rounded(f64::midpoint(values[(values.len() - 1) / 2], values[values.len() / 2]));
+    Some(if least == most { median } else { format!("{median} ({least}–{most})") })
 }
 
 fn title(release: Release, system: System) -> String {

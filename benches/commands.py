@@ -123,7 +123,7 @@ def submit_concurrently() -> None:
 
 
 def make_leader(directory: Path, index: int) -> None:
-    """Lets a controller lead. `scontrol takeover` names only backups, so it gets a list of its own."""
+    """Lets a controller lead. `scontrol takeover` names only backups, so it gets its own list."""
     lines = (directory / "slurm.conf").read_text().splitlines(keepends=True)
     hosts = [line for line in lines if line.startswith("SlurmctldHost=")]
     others = [line for line in lines if line not in hosts]

@@ -2,12 +2,16 @@
 
 use std::fs;
 
-use flurm_tests::{Cluster, ClusterSpec, eventually};
+use flurm_tests::conf::against_slurm;
+use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
 use crate::alice;
 
 #[test]
 fn an_allocation_on_an_idle_cluster_needs_no_pass_of_the_scheduler() {
+    if against_slurm() {
+        return skip("reads FLURM's log");
+    }
     let cluster = Cluster::start(&ClusterSpec::small().line("SlurmctldDebug=debug"));
     let client = alice(&cluster);
     let passes_with_a_start = || {

@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 pub(crate) mod backfill;
 pub(crate) mod constraints;
+mod early_start;
 pub(crate) mod explain;
 mod fabric;
 pub(crate) mod gres;

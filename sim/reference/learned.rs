@@ -1,11 +1,8 @@
 //! The guarantee of `bf_learned_times` (docs/guide/scheduling.md). It holds for any predictions, so
-//! the model makes none.
+//! the model makes none. It needs no learned limits, because its workloads' time limits are below the least.
 
-use super::{Entry, MINUTE, Model, Moment};
+use super::{Entry, Model, Moment};
 use crate::world::{Nanos, SECOND};
-
-/// No prediction extends a wait beyond this.
-const HORIZON: Nanos = 48 * 60 * MINUTE;
 
 impl Model<'_> {
     /// An upper bound on the time until which backfilled jobs may delay the first waiting job.
@@ -19,6 +16,6 @@ impl Model<'_> {
             && first.status.restarts == 0
             && changes.iter().all(|it| !it.after.is_held);
         let eligible = if was_eligible_at_once { first.status.submit } else { at.now };
-        eligible + (longest.unwrap_or(0) / 4 * 3).min(HORIZON) + SECOND
+        eligible + longest.unwrap_or(0) / 5 * 3 + SECOND
     }
 }

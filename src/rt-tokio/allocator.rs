@@ -1,4 +1,4 @@
-//! mimalloc as the controller's allocator. glibc's takes a fifth of the CPU time of a submission,
+//! mimalloc as the allocator of the controller and of `flurm`. glibc's takes a fifth of the CPU time of a submission,
 //! and keeps most of the memory that a scheduling pass or a listing has freed.
 #![expect(unsafe_code, reason = "an allocator hands out raw memory")]
 

@@ -35,16 +35,44 @@ pub const EXPORT_COLUMNS: [&str; 23] = [
     "SubmitLine",
 ];
 
+/// sacct's names of the further cells of [`export_allocations`].
+pub const ALLOCATION_COLUMNS: [&str; 3] = ["AllocTRES", "OverSubscribe", "ReservationId"];
+
 /// Visits every attempt of every job, with one page in memory. Times are Unix seconds.
 pub fn export_jobs(
     tx: &mut dyn Tx,
     mut visit: impl FnMut([String; EXPORT_COLUMNS.len()]),
 ) -> Result<(), StoreError> {
+    export_allocations(tx, |cells, _| visit(cells))
+}
+
+/// Like [`export_jobs`], with what each job was allocated.
+pub fn export_allocations(
+    tx: &mut dyn Tx,
+    mut visit: impl FnMut([String; EXPORT_COLUMNS.len()], [String; ALLOCATION_COLUMNS.len()]),
+) -> Result<(), StoreError> {
     let catalog = Catalog::load(tx)?;
     let all_tres = catalog.tres();
     rows::each(tx, [Range::of(Job::TABLE, Vec::new())], |job: Job| {
-        visit(cells(job, &catalog, &all_tres))
+        let allocation = [
+            tres_text(&job.tres_allocated, &all_tres),
+            String::from(if job.oversubscribe == 1 { "YES" } else { "" }),
+            if job.reservation_id == 0 { String::new() } else { job.reservation_id.to_string() },
+        ];
+        visit(cells(job, &catalog, &all_tres), allocation);
     })
+}
+
+fn tres_text(list: &str, all_tres: &[Tres]) -> String {
+    let amount = |(id, count): (u32, u64)| {
+        let found = all_tres.iter().find(|it| it.id == id)?;
+        let kind = found.r#type.as_deref()?;
+        Some(match &found.name {
+            Some(name) => format!("{kind}/{name}={count}"),
+            None => format!("{kind}={count}"),
+        })
+    };
+    Vec::from_iter(tres::parse(list).filter_map(amount)).join(",")
 }
 
 fn cells(job: Job, catalog: &Catalog, all_tres: &[Tres]) -> [String; EXPORT_COLUMNS.len()] {
@@ -53,15 +81,8 @@ fn cells(job: Job, catalog: &Catalog, all_tres: &[Tres]) -> [String; EXPORT_COLU
     let (account, user) = association.map_or((None, None), |it| (Some(it.account), it.user));
     let id = match job.array_job_id != 0 && job.array_task_id < NO_VAL {
         true => format!("{}_{}", job.array_job_id, job.array_task_id),
+        false if job.het_job_id != 0 => format!("{}+{}", job.het_job_id, job.het_job_offset),
         false => job.job_id.to_string(),
-    };
-    let amount = |(id, count): (u32, u64)| {
-        let found = all_tres.iter().find(|it| it.id == id)?;
-        let kind = found.r#type.as_deref()?;
-        Some(match &found.name {
-            Some(name) => format!("{kind}/{name}={count}"),
-            None => format!("{kind}={count}"),
-        })
     };
     [
         job.cluster,
@@ -84,10 +105,12 @@ fn cells(job: Job, catalog: &Catalog, all_tres: &[Tres]) -> [String; EXPORT_COLU
         job.cpus_requested.max(1).to_string(),
         job.node_count.to_string(),
         job.nodes,
-        Vec::from_iter(tres::parse(&job.tres_requested).filter_map(amount)).join(","),
+        tres_text(&job.tres_requested, all_tres),
         job.features,
         job.licenses.unwrap_or_default(),
-        String::from(if job.exclusive == 1 { "NODE" } else { "NO" }),
+        String::from(
+            *["NO", "NODE", "USER", "MCS", "TOPO"].get(usize::from(job.exclusive)).unwrap_or(&"NO"),
+        ),
         job.submit_line.unwrap_or_default(),
     ]
 }

@@ -42,8 +42,9 @@ use std::collections::BTreeSet;
 
 use flurm_base::{AttemptId, JobId, Time};
 
-use crate::cluster::index::{Holder, over_time_limit_of};
+use crate::cluster::index::over_time_limit_of;
 use crate::cluster::job_keys::JobKeys;
+use crate::cluster::occupancy::Holder;
 use crate::{
     Addition, Allocation, Applied, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Event, Job,
     JobBase, JobFlags, Node, NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply,

@@ -38,7 +38,7 @@ impl Cluster {
             let checked = key.and_then(|()| self.check_node_capacity(name));
             checked.map_err(|what| format!("node {name}: {what}"))?;
         }
-        if let Some(name) = self.index.node_use.keys().find(|name| !self.nodes.contains_key(*name))
+        if let Some(name) = self.index.occupied.keys().find(|name| !self.nodes.contains_key(*name))
         {
             return Err(format!("jobs on unknown node {name}"));
         }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_base::{AttemptId, JobId, RequestKey, Shared, Span, Time};
+use flurm_base::{AttemptId, BitSet, JobId, RequestKey, Shared, Span, Time};
 use imbl::{OrdMap, OrdSet};
 
 use crate::assoc::accrual_index::AccrualIndex;
@@ -12,13 +12,12 @@ use crate::assoc::association::Directory;
 use crate::assoc::limits::submitted::SubmittedJobs;
 use crate::cluster::data;
 use crate::cluster::job_keys::{JobKeys, KeyLists};
+use crate::cluster::occupancy::{Holder, Occupancy};
 use crate::job::dependency::dependents::Dependents;
 use crate::job::dependency::singleton::NameKey;
-use crate::resources::cores::CoreUse;
 use crate::{
     Allocation, ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Limit, Node,
-    NodeAllocation, NodeAllocationState, NodeName, NodeUse, Partition, PartitionName, Settings,
-    annotation,
+    NodeAllocation, NodeAllocationState, NodeName, Partition, PartitionName, Settings, annotation,
 };
 
 /// Pending and running job counts of one user.
@@ -28,22 +27,6 @@ pub(crate) struct UserCounts {
     pub(crate) running: u32,
     /// Pending and running jobs, counting every task of an array meta record.
     pub(crate) tasks: u64,
-}
-
-/// The fields of a job that the per-node indexes depend on.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Holder {
-    id: JobId,
-    tenant: u64,
-    gives_cpus_away: bool,
-    stands_aside: bool,
-}
-
-impl Holder {
-    pub(crate) fn of(job: &Job) -> Self {
-        let (gives_cpus_away, stands_aside) = (job.gives_cpus_away(), job.stands_aside());
-        Self { id: job.id, tenant: job.spec.tenant(), gives_cpus_away, stands_aside }
-    }
 }
 
 /// Secondary indexes that avoid scanning all jobs or nodes.
@@ -70,15 +53,8 @@ pub(crate) struct Index {
     pub(crate) holding: OrdSet<JobId>,
     pub(crate) finished: OrdSet<(Time, JobId)>,
     pub(crate) users: OrdMap<u32, UserCounts>,
-    pub(crate) node_jobs: OrdMap<NodeName, BTreeSet<JobId>>,
-    pub(crate) node_use: OrdMap<NodeName, NodeUse>,
-    /// Per node and tenant: the number of jobs that are not suspended, and how many of those are
-    /// exclusive to the tenant.
-    pub(crate) tenants: OrdMap<NodeName, BTreeMap<u64, (u32, u32)>>,
-    /// Allocated cores, excluding those of manually suspended jobs.
-    pub(crate) core_use: OrdMap<NodeName, CoreUse>,
-    /// The subset of `core_use` that cannot be oversubscribed.
-    pub(crate) cores_alone: OrdMap<NodeName, CoreUse>,
+    /// The nodes that have an open allocation.
+    pub(crate) occupied: OrdMap<NodeName, Arc<Occupancy>>,
     /// Allocated GRES, for nodes that have any allocated.
     pub(crate) gres_use: OrdMap<NodeName, GresUses>,
     /// Total GRES, for nodes that have any.
@@ -165,7 +141,7 @@ impl Index {
         cluster.nodes.values().for_each(|node| self.update_node(node));
         let watched = cluster.nodes.iter().filter(|_| cluster.triggers.is_watching());
         let marks = watched.map(|(name, node)| {
-            let vacant = !self.node_jobs.contains_key(name);
+            let vacant = !self.occupied.contains_key(name);
             (name.clone(), crate::services::trigger::node_marks(node, vacant))
         });
         self.node_marks = marks.filter(|(_, marks)| *marks != 0).collect();
@@ -370,7 +346,7 @@ impl Index {
                 continue;
             }
             if alike.is_some_and(|after| !holder.gives_cpus_away && only_ends(before, after)) {
-                self.node_use.entry(before.node.clone()).or_default().ending += 1;
+                self.occupancy_mut(&before.node).used.ending += 1;
                 continue;
             }
             if before.is_open() {
@@ -384,44 +360,21 @@ impl Index {
 
     /// Adds or removes the entries for a job's open allocation on one node.
     pub(crate) fn count_share(&mut self, job: Holder, share: &NodeAllocation, add: bool) {
-        let used = self.node_use.entry(share.node.clone()).or_default();
-        // A manually suspended job keeps its memory but not its CPUs. A job suspended by the
-        // scheduler keeps a claim on its cores, which count once even if another job uses them.
-        if !job.gives_cpus_away || share.state != NodeAllocationState::Held {
-            let claims = job.stands_aside && !share.is_shared();
-            step(&mut used.cpus, if claims { 0 } else { share.cpus }, add);
-            step(&mut used.shared, if share.is_shared() { share.cpus } else { 0 }, add);
-            used.cores = count_cores(&mut self.core_use, share, add);
-            if !share.is_shared() {
-                used.alone = count_cores(&mut self.cores_alone, share, add);
-            }
-            step(&mut used.jobs, 1, add);
-            step(&mut used.whole_node_jobs, u32::from(share.whole_node), add);
-            step(&mut used.ending, u32::from(share.state != NodeAllocationState::Held), add);
-            let users = self.tenants.entry(share.node.clone()).or_default();
-            let (jobs, closed) = users.entry(job.tenant).or_default();
-            step(jobs, 1, add);
-            step(closed, u32::from(share.user_only), add);
-            if *jobs == 0 {
-                users.remove(&job.tenant);
-            }
-            if users.is_empty() {
-                self.tenants.remove(&share.node);
-            }
+        let occupancy = self.occupancy_mut(&share.node);
+        occupancy.count(job, share, add);
+        if occupancy.jobs.is_empty() {
+            self.occupied.remove(&share.node);
         }
-        used.memory_mb = if add {
-            used.memory_mb.saturating_add(share.memory_mb)
-        } else {
-            used.memory_mb.saturating_sub(share.memory_mb)
-        };
         self.count_gres(share, add);
-        let jobs = self.node_jobs.entry(share.node.clone()).or_default();
-        let changed = if add { jobs.insert(job.id) } else { jobs.remove(&job.id) };
-        assert!(changed, "an index and the state disagree");
-        if jobs.is_empty() {
-            self.node_jobs.remove(&share.node);
-            self.node_use.remove(&share.node);
-        }
+    }
+
+    fn occupancy_mut(&mut self, node: &NodeName) -> &mut Occupancy {
+        Arc::make_mut(self.occupied.entry(node.clone()).or_default())
+    }
+
+    /// A node's allocated cores, excluding those of manually suspended jobs.
+    pub(crate) fn cores_taken(&self, node: &str) -> Option<&BitSet> {
+        self.occupied.get(node).map(|occupancy| &occupancy.cores.taken)
     }
 }
 
@@ -430,21 +383,6 @@ fn only_ends(before: &NodeAllocation, after: &NodeAllocation) -> bool {
     before.state == NodeAllocationState::Held
         && matches!(after.state, NodeAllocationState::Ending { .. })
         && *after == NodeAllocation { state: after.state, ..before.clone() }
-}
-
-/// Adds or subtracts the cores of a node allocation. Returns the node's allocated core count.
-fn count_cores(
-    nodes: &mut OrdMap<NodeName, CoreUse>,
-    share: &crate::NodeAllocation,
-    add: bool,
-) -> u32 {
-    let cores = nodes.entry(share.node.clone()).or_default();
-    cores.count(&share.cores, add);
-    let count = u32::try_from(cores.taken.len()).unwrap_or(u32::MAX);
-    if count == 0 {
-        nodes.remove(&share.node);
-    }
-    count
 }
 
 /// The earliest of a job's time limit (plus `over_time`), deadline, end of preemption grace time
@@ -483,6 +421,6 @@ pub(super) fn put<T: Ord + Clone>(set: &mut OrdSet<T>, value: T, add: bool) {
     assert!(changed, "an index and the state disagree");
 }
 
-fn step(count: &mut u32, by: u32, add: bool) {
+pub(super) fn step(count: &mut u32, by: u32, add: bool) {
     *count = if add { count.saturating_add(by) } else { count.saturating_sub(by) };
 }

@@ -9,6 +9,7 @@ pub(crate) mod import;
 pub(crate) mod index;
 mod job_keys;
 pub(crate) mod jobs;
+pub(crate) mod occupancy;
 pub(crate) mod orders;
 pub(crate) mod pool;
 pub(crate) mod receipts;
@@ -304,7 +305,7 @@ impl Cluster {
     /// Usable nodes with CPUs free for a job that does not oversubscribe, plus the nodes in
     /// `others`, in configuration order.
     pub fn nodes_with_room(&self, others: &BTreeSet<NodeName>) -> Vec<&Node> {
-        let mut used = self.index.node_use.iter().peekable();
+        let mut used = self.index.occupied.iter().map(|(name, it)| (name, &it.used)).peekable();
         // Most nodes are full, so the rest of their records is not read.
         let has_room = |(name, node): &(&NodeName, &Node)| {
             let is_own = |(other, _): &(&NodeName, &NodeUse)| other == name;
@@ -338,12 +339,12 @@ impl Cluster {
 
     /// The resources allocated on a node.
     pub fn node_use(&self, name: &str) -> NodeUse {
-        self.index.node_use.get(name).copied().unwrap_or_default()
+        self.index.occupied.get(name).map(|it| it.used).unwrap_or_default()
     }
 
     /// The users or MCS labels with jobs on a node.
     pub fn tenants(&self, name: &str) -> Tenants {
-        let users = self.index.tenants.get(name).into_iter().flatten();
+        let users = self.index.occupied.get(name).into_iter().flat_map(|it| &it.tenants);
         users.fold(Tenants::Nobody, |all, (uid, (_, closed))| all.with(*uid, *closed > 0))
     }
 
@@ -370,8 +371,7 @@ impl Cluster {
     /// The free cores and devices of a node; `None` unless [`Self::has_places`].
     pub fn room_of(&self, name: &str) -> Option<crate::NodeRoom> {
         let parts = self.gres_shared(name).filter(|_| self.has_places(name))?;
-        let taken = self.index.core_use.get(name).map(|used| &used.taken);
-        Some(self.room_with(name, parts, taken))
+        Some(self.room_with(name, parts, self.index.cores_taken(name)))
     }
 
     /// The free cores and devices of any node; `parts` is its [`Self::gres_shared`].
@@ -381,7 +381,7 @@ impl Cluster {
         let mut room = self.vacant_room(&node.conf, parts, uses);
         room.cores_per_gpu = self.index.cores_per_gpu.get(name).copied().unwrap_or(0);
         room.explicit = crate::resources::gres_flags::explicit_parts(node, room.parts());
-        self.index.core_use.get(name).iter().for_each(|used| room.take_cores(&used.taken));
+        self.index.cores_taken(name).into_iter().for_each(|taken| room.take_cores(taken));
         room
     }
 
@@ -423,7 +423,7 @@ impl Cluster {
 
     /// Whether a node has no jobs, not even suspended ones.
     pub(crate) fn is_vacant(&self, name: &NodeName) -> bool {
-        !self.index.node_jobs.contains_key(name)
+        !self.index.occupied.contains_key(name)
     }
 
     /// Jobs whose allocation on a node has not been freed.
@@ -433,7 +433,7 @@ impl Cluster {
 
     /// The IDs of [`Self::jobs_on`].
     pub fn job_ids_on(&self, name: &str) -> impl Iterator<Item = JobId> {
-        self.index.node_jobs.get(name).into_iter().flatten().copied()
+        self.index.occupied.get(name).into_iter().flat_map(|it| &it.jobs).copied()
     }
 
     /// CPUs allocated on a node to the jobs of a partition.

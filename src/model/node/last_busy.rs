@@ -45,10 +45,15 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_LIMITS {
             return;
         }
-        let at = cx.at;
-        let is_on = self.nodes.get(name).is_some_and(|it| !it.flags.has(NodeFlags::POWERED_DOWN));
-        if is_on && self.jobs_on(name).all(|job| job.base != JobBase::Running) {
-            self.change_node(cx, name, |node| node.last_busy = Some(at));
+        let is_due =
+            |node: &Node| !node.flags.has(NodeFlags::POWERED_DOWN) && node.last_busy != Some(cx.at);
+        if self.nodes.get(name).is_some_and(is_due)
+            && self.jobs_on(name).all(|job| job.base != JobBase::Running)
+            && let Some(node) = self.nodes.get_mut(name)
+        {
+            // Unlike `change_node`, this neither copies nor compares the record.
+            node.last_busy = Some(cx.at);
+            self.touch_node(cx, name);
         }
     }
 

@@ -179,8 +179,7 @@ impl Cluster {
     /// The cores allocated on a node, ignoring the `preempted` jobs.
     pub(crate) fn cores_taken_except(&self, node: &NodeName, preempted: &Preempted<'_>) -> BitSet {
         if preempted.is_empty() {
-            let used = self.index.core_use.get(node);
-            return used.map_or_else(BitSet::new, |used| used.taken.clone());
+            return self.index.cores_taken(node).cloned().unwrap_or_default();
         }
         let mut taken = BitSet::new();
         for (_, share) in self.shares_except(node, preempted) {

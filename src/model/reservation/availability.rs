@@ -210,8 +210,8 @@ impl Cluster {
 
     fn unused(&self, one: &Reservation, node: &NodeName, part: &Chosen) -> Chosen {
         let mut cores = part.cores.clone();
-        if let Some(used) = self.index.core_use.get(node) {
-            cores.subtract(&used.taken);
+        if let Some(taken) = self.index.cores_taken(node) {
+            cores.subtract(taken);
         }
         let gres = part.gres.iter().map(|held| match held.devices.is_empty() {
             true => {

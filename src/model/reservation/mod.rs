@@ -284,7 +284,7 @@ impl Reservation {
     }
 
     /// Start and end of this and the following occurrences.
-    fn occurrences(&self) -> impl Iterator<Item = (Time, Time)> {
+    pub fn occurrences(&self) -> impl Iterator<Item = (Time, Time)> {
         let next = |&(start, end, weekday): &(Time, Time, u8)| {
             flurm_base::work::tick();
             let (period, then) = self.next_after(weekday)?;

@@ -13,7 +13,7 @@ impl Cluster {
     /// Availability for the partition's next job, on nodes where the limit excludes free cores.
     pub fn socket_fences(&self, partition: &PartitionName) -> AvailabilityMap {
         self.limited(partition, |node| {
-            let taken = self.index.core_use.get(&node.conf.name).map(|used| used.taken.clone());
+            let taken = self.index.cores_taken(&node.conf.name).cloned();
             (taken.unwrap_or_default(), self.partition_cores(partition, &node.conf.name))
         })
     }

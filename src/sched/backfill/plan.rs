@@ -71,6 +71,8 @@ pub(crate) struct Backfill<'a> {
     booked_licenses: BTreeMap<JobId, Vec<(LicenseCounts, Span)>>,
     /// Built lazily when the first job does not fit; until then `started` buffers the starts.
     timeline: Option<Timeline>,
+    /// The memory for `timeline`.
+    pub(crate) spare: Timeline,
     started: Vec<(Placed, Span, User)>,
     bookings: BTreeMap<JobId, Vec<Booking>>,
     planned: u32,
@@ -82,6 +84,8 @@ pub(crate) struct Backfill<'a> {
     floors: BTreeMap<&'a str, StartBounds>,
     /// The least [`Policy::delay_limit`] of the booked jobs.
     delay_limit: Time,
+    /// Whether jobs are planned with their learned limits.
+    pub(crate) uses_learned_limits: bool,
 }
 
 impl<'a> Backfill<'a> {
@@ -93,6 +97,7 @@ impl<'a> Backfill<'a> {
             licenses: None,
             booked_licenses: BTreeMap::new(),
             timeline: None,
+            spare: Timeline::default(),
             started: Vec::new(),
             bookings: BTreeMap::new(),
             planned: 0,
@@ -102,6 +107,7 @@ impl<'a> Backfill<'a> {
             learnt: BTreeMap::new(),
             floors: BTreeMap::new(),
             delay_limit: Time(i64::MAX),
+            uses_learned_limits: policy.learns_run_times,
         }
     }
 
@@ -175,6 +181,16 @@ impl<'a> Backfill<'a> {
         self.bookings_made
     }
 
+    /// The number of further bookings that `bf_max_job_test` allows.
+    pub(crate) fn bookings_left(&self) -> usize {
+        self.snapshot.planned_max.saturating_sub(self.planned) as usize
+    }
+
+    /// The timeline, for [`Self::spare`] of a later pass.
+    pub(crate) fn into_timeline(self) -> Timeline {
+        self.timeline.unwrap_or(self.spare)
+    }
+
     /// Whether the node has a future booking.
     pub(crate) fn is_booked(&self, node: usize) -> bool {
         self.timeline.as_ref().is_some_and(|timeline| timeline.is_booked(node))
@@ -194,7 +210,30 @@ impl<'a> Backfill<'a> {
     pub(crate) fn forbid_delays(&mut self) {
         if self.bookings_made > 0 {
             self.delay_limit = self.snapshot.now;
+            self.use_time_limits();
         }
+    }
+
+    /// Plans the running jobs, and all further ones, with their time limits.
+    pub(crate) fn use_time_limits(&mut self) {
+        let ends = (self.uses_learned_limits && self.timeline.is_some()).then(|| self.ends());
+        self.uses_learned_limits = false;
+        if let Some((timeline, ends)) = self.timeline.as_mut().zip(ends) {
+            let early = self.snapshot.leaves.iter().zip(ends).filter(|(it, end)| *end < it.at);
+            early.for_each(|(leave, end)| timeline.postpone(leave, end));
+        }
+    }
+
+    /// When each of the snapshot's releases is expected.
+    fn ends(&self) -> Vec<Time> {
+        let leaves = &self.snapshot.leaves;
+        let mut ends = Vec::with_capacity(leaves.len());
+        for of_job in leaves.chunk_by(|one, other| one.job == other.job) {
+            let learned = || self.policy.learned_end(of_job[0].job, self.snapshot.now);
+            let end = self.uses_learned_limits.then(learned).flatten().unwrap_or(Time(i64::MAX));
+            ends.extend(of_job.iter().map(|leave| leave.at.min(end)));
+        }
+        ends
     }
 
     /// When a job is planned to start.
@@ -245,7 +284,7 @@ impl<'a> Backfill<'a> {
         }
         let (mut is_planned, effort) = (false, Effort::begin());
         for _ in (0..request.tasks).take_while(|_| !effort.exceeds(1)) {
-            if self.planned >= self.snapshot.planned_max && (is_planned || !request.is_first) {
+            if self.bookings_left() == 0 && (is_planned || !request.is_first) {
                 break;
             }
             let Some(slot) = self.find_slot(request) else { break };
@@ -349,9 +388,10 @@ impl<'a> Backfill<'a> {
         found
     }
 
-    fn timeline(&mut self) -> &mut Timeline {
+    pub(crate) fn timeline(&mut self) -> &mut Timeline {
         if self.timeline.is_none() {
-            let mut timeline = Timeline::new(self.snapshot);
+            let mut timeline = std::mem::take(&mut self.spare);
+            timeline.reset(self.snapshot, &self.ends());
             for (placed, length, user) in std::mem::take(&mut self.started) {
                 timeline.book(self.snapshot.now, length, placed, user);
             }

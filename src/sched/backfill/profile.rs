@@ -62,8 +62,9 @@ fn each(one: &[u64], other: &[u64], with: impl Fn(u64, u64) -> u64) -> Vec<u64> 
     (0..one.len().max(other.len())).map(|nth| with(at(one, nth), at(other, nth))).collect()
 }
 
-/// A node's use from each step's time on until the next step. Never empty; the first step is now.
-#[derive(Clone, Debug)]
+/// A node's use from each step's time on until the next step. It has a step from [`Self::reset`]
+/// on, and the first is now.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Profile {
     begins: Vec<Time>,
     counts: Vec<Counts>,
@@ -72,15 +73,14 @@ pub(crate) struct Profile {
 }
 
 impl Profile {
-    /// Creates a profile with constant usage from `now` on.
-    pub(crate) fn new(now: Time, taken: Use) -> Self {
-        let gres = if taken.gres.is_empty() { Vec::new() } else { vec![taken.gres] };
-        // Each running job adds a step, and each booking two.
-        let steps = 1 + taken.counts.jobs as usize + 2;
-        let (mut begins, mut counts) = (Vec::with_capacity(steps), Vec::with_capacity(steps));
-        begins.push(now);
-        counts.push(taken.counts);
-        Self { begins, counts, gres }
+    /// Makes the usage constant from `now` on.
+    pub(crate) fn reset(&mut self, now: Time, taken: Use) {
+        self.begins.clear();
+        self.begins.push(now);
+        self.counts.clear();
+        self.counts.push(taken.counts);
+        self.gres.clear();
+        self.gres.extend(Some(taken.gres).filter(|gres| !gres.is_empty()));
     }
 
     /// Adds usage during `from..until`.
@@ -207,6 +207,12 @@ mod tests {
         Use { counts, gres: Vec::new() }
     }
 
+    fn constant(now: Time, taken: Use) -> Profile {
+        let mut profile = Profile::default();
+        profile.reset(now, taken);
+        profile
+    }
+
     fn seen(profile: &Profile, from: i64, until: i64) -> (u32, u64, u32) {
         let most = profile.over(Time(from), Time(until));
         (most.counts.cpus, most.counts.memory_mb, most.counts.jobs)
@@ -216,7 +222,7 @@ mod tests {
     fn a_window_sees_the_most_of_each_resource() {
         let mut taken = cpus(5);
         taken.counts.jobs = 2;
-        let mut profile = Profile::new(Time(0), taken);
+        let mut profile = constant(Time(0), taken);
         profile.leave(Time(10), &cpus(3));
         profile.leave(Time(20), &cpus(2));
         assert_eq!(seen(&profile, 0, 100), (5, 50, 2));
@@ -235,7 +241,7 @@ mod tests {
     #[test]
     fn generic_resources_are_seen_by_themselves() {
         let gres = |gres: Vec<u64>| Use { gres, ..cpus(1) };
-        let mut profile = Profile::new(Time(0), cpus(1));
+        let mut profile = constant(Time(0), cpus(1));
         profile.take(Time(10), Time(20), &gres(vec![0, 2]));
         profile.take(Time(15), Time(30), &gres(vec![1]));
         assert_eq!(profile.gres_over(Time(0), Time(10)), Vec::<u64>::new());
@@ -247,7 +253,7 @@ mod tests {
 
     #[test]
     fn a_window_with_no_cpu_left_is_not_looked_through() {
-        let mut profile = Profile::new(Time(0), cpus(2));
+        let mut profile = constant(Time(0), cpus(2));
         profile.take(Time(10), Time(20), &cpus(2));
         let seen = |from, until, cpus| {
             profile.counts_over(Time(from), Time(until), cpus).map(|most| most.cpus)
@@ -264,7 +270,7 @@ mod tests {
 
     #[test]
     fn an_empty_window_and_a_time_before_now_are_the_first_moment() {
-        let mut profile = Profile::new(Time(100), cpus(1));
+        let mut profile = constant(Time(100), cpus(1));
         profile.leave(Time(50), &cpus(1));
         assert_eq!(seen(&profile, 0, 1), (0, 0, 0));
         profile.take(Time(100), Time(100), &cpus(9));

@@ -155,7 +155,7 @@ fn a_job_is_planned_where_it_starts_first() {
 fn a_plan_that_begins_where_a_window_ended_is_seen_by_the_next_window() {
     let mut s = backfilled(&[1, 3]);
     occupy(&mut s, 1, 1, 6);
-    let mut timeline = Timeline::new(&s);
+    let mut timeline = timeline_of(&s);
     let part = |at: usize| {
         let node = s.nodes[at].name.clone();
         vec![(
@@ -395,7 +395,7 @@ proptest! {
                 occupy(&mut snapshot, node, cpus, until);
             }
         }
-        let mut timeline = Timeline::new(&snapshot);
+        let mut timeline = timeline_of(&snapshot);
         let mut booked = Booked::new();
         for (node, cpus, first, many) in wanted {
             let node = node % snapshot.nodes.len();
@@ -421,4 +421,10 @@ proptest! {
         let expected = (0..60).find(|from| could_start(&job.spec, &naive(&snapshot, &booked, *from, length)));
         prop_assert_eq!(found.map(|(from, _)| from.since(NOW).as_secs() / 60), expected);
     }
+}
+
+fn timeline_of(snapshot: &Snapshot) -> Timeline {
+    let mut timeline = Timeline::default();
+    timeline.reset(snapshot, &Vec::from_iter(snapshot.leaves.iter().map(|leave| leave.at)));
+    timeline
 }

@@ -14,7 +14,7 @@ use crate::pass::budget::Effort;
 use crate::select::demand::Demand;
 use crate::select::place::{Share, place};
 use crate::select::reservations::ReservationFilter;
-use crate::{NodeView, Snapshot};
+use crate::{ExpectedRelease, NodeView, Snapshot};
 
 /// Assumed duration of an unlimited job; beyond every booking.
 pub(super) const UNLIMITED: Span = Span::secs(100 * 365 * 24 * 3600);
@@ -45,10 +45,12 @@ pub(crate) struct Booking {
 }
 
 /// Usage profiles of all nodes.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Timeline {
     now: Time,
     profiles: Vec<Profile>,
+    /// The free CPUs of all nodes now, and by how many they change at each time.
+    total: BTreeMap<Time, i64>,
     /// Nodes whose usage changes at each time.
     changes: BTreeMap<Time, Vec<usize>>,
     /// Future bookings per node. Only on such nodes can usage exceed its current value.
@@ -86,6 +88,17 @@ fn parts_of(nodes: &[NodeView], placed: &Placed) -> Vec<(usize, Use)> {
     placed.iter().map(|(at, share)| (*at, part_of(&nodes[*at], share))).chain(closed).collect()
 }
 
+fn released_by(leave: &ExpectedRelease) -> Use {
+    let counts = Counts {
+        cpus: leave.cpus,
+        apart: if leave.shared { 0 } else { leave.cpus },
+        memory_mb: leave.memory_mb,
+        jobs: 1,
+        alone: u32::from(leave.whole_node),
+    };
+    Use { counts, gres: leave.gres.clone() }
+}
+
 fn now_on(node: &NodeView) -> Use {
     let counts = Counts {
         cpus: node.cpus_used,
@@ -111,55 +124,59 @@ fn show_counts(node: &mut NodeView, taken: Counts) {
 }
 
 impl Timeline {
-    /// Builds the timeline of the running jobs.
-    pub(crate) fn new(snapshot: &Snapshot) -> Self {
-        let now = snapshot.now;
-        let nodes = &snapshot.nodes;
-        let mut profiles: Vec<Profile> =
-            nodes.iter().map(|node| Profile::new(now, now_on(node))).collect();
-        // In the order of time, each release appends a step to its profile.
-        let mut leaves = Vec::from_iter(&snapshot.leaves);
-        leaves.sort_by_cached_key(|leave| leave.at);
-        for leave in &leaves {
-            let counts = Counts {
-                cpus: leave.cpus,
-                apart: if leave.shared { 0 } else { leave.cpus },
-                memory_mb: leave.memory_mb,
-                jobs: 1,
-                alone: u32::from(leave.whole_node),
-            };
-            let part = Use { counts, gres: leave.gres.clone() };
-            profiles[leave.node].leave(leave.at, &part);
+    /// Makes this the timeline of the running jobs. `ends` has the time of each of the snapshot's
+    /// releases. Unless it is new, it must have had the same nodes, whose memory it then reuses.
+    pub(crate) fn reset(&mut self, snapshot: &Snapshot, ends: &[Time]) {
+        let (now, nodes) = (snapshot.now, &snapshot.nodes);
+        if self.present.is_empty() {
+            // Future usage is tracked by count only.
+            self.window =
+                nodes.iter().map(|node| NodeView { room: None, ..node.clone() }).collect();
+            self.present = nodes.clone();
+            self.profiles = vec![Profile::default(); nodes.len()];
         }
-        let together = leaves.chunk_by(|one, other| one.at == other.at);
-        let mut changes: BTreeMap<Time, Vec<usize>> =
-            together.map(|all| (all[0].at, all.iter().map(|it| it.node).collect())).collect();
+        for (at, node) in nodes.iter().enumerate() {
+            self.profiles[at].reset(now, now_on(node));
+            for copy in [&mut self.present[at], &mut self.window[at]] {
+                show(copy, now_on(node));
+                (copy.tenants, copy.usable, copy.weight) = (node.tenants, node.usable, node.weight);
+            }
+        }
+        // In the order of time, each release appends a step to its profile.
+        let mut leaves = Vec::from_iter(ends.iter().copied().zip(&snapshot.leaves));
+        leaves.sort_by_key(|(end, _)| *end);
+        for (end, leave) in &leaves {
+            self.profiles[leave.node].leave(*end, &released_by(leave));
+        }
+        let together = leaves.chunk_by(|one, other| one.0 == other.0);
+        let freed = |all: &[(Time, &ExpectedRelease)]| {
+            (all[0].0, all.iter().map(|(_, leave)| i64::from(leave.cpus)).sum())
+        };
+        self.total = together.clone().map(freed).collect();
+        let free =
+            |node: &NodeView| i64::from(node.cpus + node.cpus_kept) - i64::from(node.cpus_used);
+        *self.total.entry(now).or_default() += nodes.iter().map(free).sum::<i64>();
+        self.changes =
+            together.map(|all| (all[0].0, all.iter().map(|it| it.1.node).collect())).collect();
         // Reservation boundaries are candidate start times.
         for reservation in &snapshot.reservations {
             for time in [reservation.start, reservation.end] {
-                changes.entry(time.max(now)).or_default();
+                self.changes.entry(time.max(now)).or_default();
             }
         }
-        let booked = vec![0; nodes.len()];
-        // Future usage is tracked by count only.
-        let window = nodes.iter().map(|node| NodeView { room: None, ..node.clone() }).collect();
-        let present = nodes.clone();
-        let full_until = vec![now; nodes.len()];
-        let full_spans = vec![(now, now); nodes.len()];
-        let open_until = full_until.clone();
-        let mut timeline = Self {
-            now,
-            profiles,
-            changes,
-            booked,
-            full_until,
-            open_until,
-            full_spans,
-            present,
-            window,
-        };
-        (0..nodes.len()).for_each(|at| timeline.note_full(at));
-        timeline
+        self.now = now;
+        self.booked = vec![0; nodes.len()];
+        self.full_spans = vec![(now, now); nodes.len()];
+        self.full_until.resize(nodes.len(), now);
+        self.open_until.resize(nodes.len(), now);
+        (0..nodes.len()).for_each(|at| self.note_full(at));
+    }
+
+    /// Keeps the resources of a release that was expected at `end` until its own time.
+    pub(crate) fn postpone(&mut self, leave: &ExpectedRelease, end: Time) {
+        self.profiles[leave.node].take(end, leave.at, &released_by(leave));
+        self.note_full(leave.node);
+        self.changes.entry(leave.at).or_default().push(leave.node);
     }
 
     fn note_full(&mut self, node: usize) {
@@ -183,6 +200,7 @@ impl Timeline {
                 self.look_at_now(&[*at]);
             }
         }
+        self.count_total(from, until, &parts, -1);
         let places = || parts.iter().map(|(at, _)| *at);
         for time in [from, until] {
             self.changes.entry(time).or_default().extend(places());
@@ -192,7 +210,9 @@ impl Timeline {
 
     /// Cancels a booking. If it started now, its user still counts as a tenant of the nodes.
     pub(crate) fn unbook(&mut self, booking: &Booking) {
-        for (at, part) in &parts_of(&self.present, &booking.placed) {
+        let parts = parts_of(&self.present, &booking.placed);
+        self.count_total(booking.from, booking.until, &parts, 1);
+        for (at, part) in &parts {
             self.profiles[*at].give(booking.from, booking.until, part);
             self.full_spans[*at] = (self.now, self.now);
             self.note_full(*at);
@@ -202,6 +222,25 @@ impl Timeline {
                 self.look_at_now(&[*at]);
             }
         }
+    }
+
+    fn count_total(&mut self, from: Time, until: Time, parts: &[(usize, Use)], sign: i64) {
+        let cpus = sign * parts.iter().map(|(_, part)| i64::from(part.counts.cpus)).sum::<i64>();
+        *self.total.entry(from).or_default() += cpus;
+        *self.total.entry(until).or_default() -= cpus;
+    }
+
+    /// A lower bound on the time from which all nodes together have `cpus` free for `length`.
+    pub(crate) fn first_gap(&self, cpus: u64, length: Span) -> Time {
+        let (mut free, mut gap) = (0, None);
+        for (time, change) in &self.total {
+            if gap.is_some_and(|start| start + length <= *time) {
+                break;
+            }
+            free += change;
+            gap = u64::try_from(free).is_ok_and(|free| free >= cpus).then(|| gap.unwrap_or(*time));
+        }
+        gap.unwrap_or(self.now)
     }
 
     /// Whether the node has a future booking.

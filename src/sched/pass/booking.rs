@@ -6,7 +6,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::backfill::plan::BackfillRequest;
+use flurm_base::{Span, Time};
+
+use crate::backfill::plan::{Backfill, BackfillRequest};
 use crate::pass::limits::BACKFILL_WINDOW;
 use crate::pass::placement::{NodeRequest, within};
 use crate::pass::state::Pass;
@@ -28,6 +30,8 @@ pub(super) struct Booking<'a> {
 #[derive(Default)]
 pub(super) struct Deferred<'a> {
     open: Vec<(Booking<'a>, Demand)>,
+    /// None of those that lie beyond the horizon of the pass begins before this time.
+    from: Option<Time>,
     /// Includes those that have been made since.
     pub(super) count: usize,
 }
@@ -44,11 +48,46 @@ impl<'a> Pass<'a> {
             self.deferred.count += 1;
             return false;
         }
+        let Booking { job, partition, .. } = booking;
+        let (demand, length) = (request.last_demand(), self.planned_length(job, partition));
+        if let Some(bound) = self.start_bound(&booking, demand, length) {
+            if Some(bound) >= self.horizon {
+                self.deferred.open.push((booking, demand.clone()));
+                self.deferred.from = Some(self.deferred.from.map_or(bound, |it| it.min(bound)));
+                return true;
+            }
+            // Bookings that do not overlap can be made in any order.
+            if Some(bound + length) <= self.deferred.from && self.book(&booking, demand) {
+                let backfill = self.backfill.as_mut().expect("backfill has made a booking");
+                if backfill.start_of(job.id).map(|start| start + length) <= self.deferred.from {
+                    return true;
+                }
+                backfill.give_back(job.id);
+            }
+        }
         self.book_deferred();
-        self.book(&booking, request.last_demand())
+        self.book(&booking, demand)
+    }
+
+    /// A time before which a booking cannot begin; `None` unless the pass may reorder it.
+    fn start_bound(
+        &mut self,
+        booking: &Booking<'a>,
+        demand: &Demand,
+        length: Span,
+    ) -> Option<Time> {
+        let rules = &self.policy.booking;
+        let is_movable = self.horizon.is_some()
+            && booking.tasks == 1
+            && !(rules.prefers_busy_nodes || rules.includes_licenses || self.is_closed)
+            && self.only_books(booking.job, booking.partition);
+        let backfill = self.backfill.as_mut().filter(|_| is_movable)?;
+        (backfill.bookings_left() > self.deferred.open.len())
+            .then(|| backfill.timeline().first_gap(demand.needs.cpus, length))
     }
 
     pub(super) fn book_deferred(&mut self) {
+        self.deferred.from = None;
         for (booking, demand) in std::mem::take(&mut self.deferred.open) {
             // It may have started in another partition.
             if self.started.get(&booking.job.id).is_none_or(|tasks| *tasks < booking.job.tasks) {
@@ -75,6 +114,9 @@ impl<'a> Pass<'a> {
             return true;
         }
         let Booking { job, partition, tasks, waiting, is_first } = *booking;
+        if is_first && self.is_overdue(job, partition) {
+            self.backfill.iter_mut().for_each(Backfill::use_time_limits);
+        }
         let closed = Some(&partition.closed).filter(|closed| !closed.is_empty());
         let fenced = closed.map(|closed| demand.fenced(&Arc::new(closed.clone())));
         let usable = self.usable(partition);
@@ -85,7 +127,7 @@ impl<'a> Pass<'a> {
             is_first,
             partition: partition.conf.name.as_str(),
             demand: fenced.as_ref().unwrap_or(demand),
-            length: self.full_length(job, partition),
+            length: self.planned_length(job, partition),
             gate: &filter,
             usable: &open,
             tasks,

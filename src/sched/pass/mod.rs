@@ -51,6 +51,6 @@ pub(crate) mod quota;
 pub(crate) mod sampled;
 pub(crate) mod shortfall;
 pub(crate) mod starts;
-mod state;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;

@@ -141,6 +141,23 @@ impl<'a> Pass<'a> {
         Cow::Owned(demands.iter().map(|demand| demand.fenced(&fences)).collect())
     }
 
+    /// Whether the job could start at `at` if the nodes that are in service were idle.
+    pub(crate) fn fits_when_idle(
+        &self,
+        job: &'a JobView,
+        partition: &PartitionView,
+        at: Time,
+    ) -> bool {
+        let Ok(bounds) = self.gate(job, partition).bounds(at) else { return false };
+        let mut allowed = within(&self.nodes, &bounds, &partition.nodes).into_owned();
+        allowed.retain(|node| self.nodes[*node].usable);
+        let demands = self.demands(job, partition);
+        let demands = crate::select::switches::anywhere(&demands);
+        let fits = |demand| place(demand, self.vacant.of(self.snapshot), &allowed).is_some();
+        self.partition_limit(job, partition).is_none()
+            && self.fenced(&demands, partition, &bounds, Some(VACANT)).iter().any(fits)
+    }
+
     /// Removes the nodes used by other components of the current hetjob.
     pub(super) fn beside<'n>(&self, some: Cow<'n, [usize]>) -> Cow<'n, [usize]> {
         if self.apart.is_empty() {

@@ -140,19 +140,13 @@ impl<'a> Pass<'a> {
     /// Returns whether the pass goes on. `is_end` tells that no entries follow these.
     pub(super) fn walk_in_order(
         &mut self,
-        mut entries: &[Entry<'a>],
+        entries: &[Entry<'a>],
         is_end: bool,
         each: &mut impl FnMut(&mut Self, &'a JobView, &'a PartitionView),
     ) -> bool {
-        loop {
-            if is_end && self.ends_early {
-                entries = self.relevant(entries);
-            }
-            let Some((entry, rest)) = entries.split_first() else { return true };
-            if !self.step(*entry, each) {
-                return false;
-            }
-            entries = rest;
+        match is_end && self.ends_early {
+            true => self.walk_to_last_start(entries, each),
+            false => entries.iter().all(|entry| self.step(*entry, each)),
         }
     }
 

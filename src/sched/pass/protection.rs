@@ -48,7 +48,7 @@ impl Pass<'_> {
         };
         match !job.may_reserve && self.policy.cluster().is_some_and(is_standby) {
             true => Span::secs(60),
-            false => self.full_length(job, partition),
+            false => self.planned_length(job, partition),
         }
     }
 

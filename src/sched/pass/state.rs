@@ -122,11 +122,13 @@ pub(crate) struct Pass<'a> {
     /// Whether the pass ends once no further job can start.
     pub(super) ends_early: bool,
     pub(super) free_cpus: FreeCpus,
+    /// In such a pass, the time by which every job that can still start will have ended.
+    pub(super) horizon: Option<Time>,
     pub(super) budget: Budget<'a>,
 }
 
 impl<'a> Pass<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         snapshot: &'a Snapshot,
         ledger: Option<LimitUsage<'a>>,
         policy: &'a Policy,
@@ -183,6 +185,7 @@ impl<'a> Pass<'a> {
             busy_until: BTreeMap::new(),
             ends_early: false,
             free_cpus: FreeCpus::default(),
+            horizon: None,
             budget: Budget::new(policy.cursors.as_ref()),
         }
     }

@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Event, Limit, NodeName};
+use flurm_model::shape::allocation::cpus_least;
+use flurm_model::{Cluster, Event, Job, Limit, NodeName};
 
 use super::build::{ENDING, Rooms, add_leaves, job_views, node_view, schedulable};
+use crate::pass::starts::Scratch;
 use crate::{Licenses, NodeView, Snapshot};
 
 /// The configuration and the reservations must stay the same.
 pub(crate) struct IncrementalSnapshot {
     snapshot: Snapshot,
-    /// The copy of the nodes that a pass works on.
-    copy: Vec<NodeView>,
+    scratch: Scratch,
+    /// An upper bound on the free CPUs of the snapshot's nodes.
+    cpus_free: u64,
     positions: BTreeMap<NodeName, usize>,
     changed_nodes: BTreeSet<usize>,
     changed_jobs: BTreeSet<JobId>,
@@ -31,7 +34,8 @@ impl IncrementalSnapshot {
             && !cluster.fabrics().all().any(|fabric| fabric.has_blocks())
             && !cluster.partitions().any(|it| has_quota(&it.conf) || it.conf.rows_max() > 1);
         Self {
-            copy: snapshot.nodes.clone(),
+            scratch: Scratch { nodes: snapshot.nodes.clone(), ..Scratch::default() },
+            cpus_free: snapshot.nodes.iter().map(cpus_free).sum(),
             positions: snapshot.nodes.iter().map(|node| node.name.clone()).zip(0..).collect(),
             changed_nodes: BTreeSet::new(),
             changed_jobs: BTreeSet::new(),
@@ -56,24 +60,28 @@ impl IncrementalSnapshot {
         self.changed_nodes.extend(self.positions.get(name));
     }
 
-    /// Returns what [`Snapshot::of`] would, and a copy of its nodes.
+    /// Returns what [`Snapshot::of`] would; `None` if too few CPUs are free for any pending job.
     pub(crate) fn current(
         &mut self,
         cluster: &Cluster,
         now: Time,
-    ) -> (&Snapshot, &mut Vec<NodeView>) {
+    ) -> Option<(&Snapshot, &mut Scratch)> {
         if self.is_local {
             self.update_nodes(cluster);
+            // Another partition may change the request.
+            let may_fit =
+                |job: &Job| job.partitions.len() > 1 || cpus_least(&job.spec) <= self.cpus_free;
+            cluster.pending().any(may_fit).then_some(())?;
             self.update_leaves(cluster, now);
             self.snapshot.now = now;
             self.snapshot.licenses = Licenses::of(cluster, now);
             self.snapshot.pending = job_views(cluster, now, schedulable(cluster));
         } else {
             self.snapshot = Snapshot::of(cluster, now);
-            self.copy.clone_from(&self.snapshot.nodes);
+            self.scratch = Scratch { nodes: self.snapshot.nodes.clone(), ..Scratch::default() };
             (self.changed_nodes, self.changed_jobs) = Default::default();
         }
-        (&self.snapshot, &mut self.copy)
+        Some((&self.snapshot, &mut self.scratch))
     }
 
     fn update_nodes(&mut self, cluster: &Cluster) {
@@ -87,7 +95,8 @@ impl IncrementalSnapshot {
             {
                 Arc::make_mut(room).fabrics = Some(fabrics);
             }
-            self.copy[at] = view.clone();
+            self.cpus_free = self.cpus_free - cpus_free(old) + cpus_free(&view);
+            self.scratch.nodes[at] = view.clone();
             *old = view;
         }
     }
@@ -113,4 +122,8 @@ impl IncrementalSnapshot {
         let jobs = Vec::from_iter(changed.iter().filter_map(|id| cluster.job(*id)));
         add_leaves(leaves, cluster, now, |name| self.positions.get(name).copied(), &jobs);
     }
+}
+
+fn cpus_free(node: &NodeView) -> u64 {
+    if node.is_full(1) { 0 } else { u64::from(node.cpus_free(1) + node.cpus_kept) }
 }

@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use flurm_model::CodecError;
-use flurm_sched::SwfError;
 use flurm_store::StoreError;
 
 use super::RECORD_BYTES_MAX;
@@ -23,8 +22,9 @@ pub(crate) enum WhatifError {
     TooLong,
     #[error("the header has no column ReqCPUS; add it to --format")]
     NoCpuColumn,
-    #[error("line {number}: {source}")]
-    Line { number: usize, source: Box<Self> },
+    /// Has the place and cause of the first row.
+    #[error("{0}")]
+    Unreadable(String),
     #[error("has no job rows; a JobID with a dot is a step")]
     NoJobRows,
     #[error("has jobs of both {first} and {cluster}; select one with --cluster")]
@@ -49,7 +49,7 @@ pub(crate) enum WhatifError {
     #[error("line {number}: the header has no column {name}; add it to --format")]
     MissingColumn { number: usize, name: String },
     #[error("{count} cells, but the header has {width}: {hint}")]
-    CellCount { count: usize, width: usize, hint: String },
+    CellCount { count: usize, width: usize, hint: &'static str },
     #[error("is not text in UTF-8, or in UTF-16 with a byte order mark")]
     NotText,
     #[error("{0}")]
@@ -73,8 +73,6 @@ pub(crate) enum WhatifError {
     /// Reported for the `Storage*` keys of slurmdbd.conf.
     #[error("{0}")]
     Storage(String),
-    #[error(transparent)]
-    Swf(#[from] SwfError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]

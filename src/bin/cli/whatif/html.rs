@@ -3,8 +3,10 @@
 use flurm_base::{Span, Time, calendar};
 use flurm_sched::CompletedJob;
 
+use super::fidelity::wait;
 use super::plot::{self, COLOURS};
 use super::report::{Group, Report, seconds};
+use super::simulate::Column;
 
 const HEAD: &str = "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
     <meta name=\"viewport\" content=\"width=device-width\">\n<title>flurm whatif</title>\n<style>\n\
@@ -33,14 +35,15 @@ pub(super) fn escape(text: &str) -> String {
 
 pub(super) fn page(report: &Report) -> String {
     let mut html = format!("{HEAD}<p>{}</p>\n{}", escape(&report.heading), table(&report.summary));
-    if !report.notes.is_empty() {
-        html += &format!("<pre>{}</pre>\n", escape(&report.notes.join("\n")));
-    }
-    let entry = |((name, _), colour): (&(String, _), &&str)| {
-        format!("<b style=\"color: {colour}\">&#9644;</b> {} ", escape(name))
+    html += &format!("<pre>{}</pre>\n", escape(&report.remarks().join("\n")));
+    let entry = |(column, colour): (&Column, &&str)| {
+        format!("<b style=\"color: {colour}\">&#9644;</b> {} ", escape(&column.name))
     };
     let legend: String = report.columns.iter().zip(COLOURS.iter().cycle()).map(entry).collect();
-    let jobs = Vec::from_iter(report.columns.iter().map(|(_, jobs)| &jobs[..]));
+    let served =
+        |column: &Column| Vec::from_iter(column.served[report.first..].iter().flatten().copied());
+    let served = Vec::from_iter(report.columns.iter().map(served));
+    let jobs = Vec::from_iter(served.iter().map(Vec::as_slice));
     for plot in [distribution(&jobs), over_time(&jobs), by_size(&report.groups[0].1, jobs.len())] {
         html += &format!("{plot}<p>{legend}</p>\n");
     }
@@ -58,10 +61,6 @@ fn table(rows: &[Vec<String>]) -> String {
         format!("<tr>{cells}</tr>\n")
     };
     format!("<table>\n{}</table>\n", rows.iter().enumerate().map(row).collect::<String>())
-}
-
-fn wait(job: &CompletedJob) -> f64 {
-    job.started.since(job.arrived).as_secs() as f64
 }
 
 fn quarters(label: impl Fn(f64) -> String) -> Vec<(f64, String)> {

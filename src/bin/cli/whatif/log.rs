@@ -10,7 +10,7 @@ use flurm_raft::{Archive, Archived};
 use flurm_sched::RecordedJob;
 
 use super::error::WhatifError;
-use super::{Origin, Workload};
+use super::workload::{Record, Resources, Workload};
 
 /// Files larger than this many bytes are skipped.
 const FILE_BYTES_MAX: u64 = 4 << 30;
@@ -69,7 +69,7 @@ fn files(dir: &Path) -> Result<BTreeMap<String, Vec<u8>>, WhatifError> {
 /// The last attempt of each job.
 #[derive(Default)]
 struct Collector {
-    jobs: BTreeMap<JobId, (RecordedJob, u32, Origin)>,
+    jobs: BTreeMap<JobId, (RecordedJob, Record)>,
     /// The time from each job's end until its last node was free.
     cleanups: Vec<Span>,
     never_ran: BTreeMap<JobId, ()>,
@@ -93,12 +93,18 @@ impl Collector {
         }
         let arrived = job.eligible.unwrap_or(job.submit).max(job.submit).min(start);
         let ran = if end > start { end.since(start) } else { Span(0) };
-        let cpus = job.allocation.as_ref().map_or(0, |allocation| allocation.cpus());
-        let cpus = cpus.max(spec.size.cpus_min);
-        let recorded = RecordedJob { arrived, started: Some(start), ran, spec };
-        let task = job.array.as_ref().and_then(|array| Some((array.job.0, array.task?)));
-        let origin = Origin { submitted: job.submit, id: Some(job.id.0), task };
-        self.jobs.insert(job.id, (recorded, cpus, origin));
+        let record = Record {
+            submitted: job.submit,
+            id: Some(job.id.0),
+            task: job.array.as_ref().and_then(|array| Some((array.job.0, array.task?))),
+            throttle: job.array.as_ref().and_then(|array| Some(array.running_max? as usize)),
+            component: job.het.as_ref().map(|het| (het.leader.0, het.offset)),
+            allocated: job.allocation.as_ref().map(|_| Resources::held_by(job)).unwrap_or_default(),
+            is_reserved: spec.requests.reservation.is_some(),
+            ..Record::default()
+        };
+        self.jobs
+            .insert(job.id, (RecordedJob { arrived, started: Some(start), ran, spec }, record));
     }
 
     fn workload(mut self) -> Workload {
@@ -106,7 +112,7 @@ impl Collector {
         let median = self.cleanups.get(self.cleanups.len() / 2).map_or(0, |span| span.as_secs());
         let (skipped, cleanup) = (self.never_ran.len(), Span::secs(median));
         let mut workload = Workload { uids: self.uids, skipped, cleanup, ..Workload::default() };
-        self.jobs.into_values().for_each(|(job, cpus, origin)| workload.add(job, cpus, origin));
+        self.jobs.into_values().for_each(|(job, record)| workload.add(job, record));
         workload
     }
 }

@@ -1,14 +1,15 @@
 //! `flurm whatif`: replays a recorded workload under other configurations.
 
 pub(crate) mod error;
+mod fidelity;
+mod fit;
 mod html;
+mod json;
 mod log;
 mod plot;
+mod progress;
 mod report;
 mod sacct;
-mod sacct_requests;
-mod sacct_rows;
-mod sacct_values;
 mod simulate;
 mod store;
 #[cfg(test)]
@@ -24,9 +25,11 @@ use flurm_base::{Span, Time};
 use flurm_sched::SwfTrace;
 
 use self::error::WhatifError;
+use self::fidelity::Fidelity;
+use self::progress::Progress;
 use self::report::Report;
-use self::simulate::{Column, Site};
-use self::workload::{Origin, Workload};
+use self::simulate::{Column, Site, replay_all};
+use self::workload::{Record, Workload};
 
 /// Maximum size of a text file. A million jobs need about a tenth of it.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
@@ -36,7 +39,7 @@ pub(super) struct Options {
     /// An accounting.db, flurmdbd's slurmdbd.conf, a controller's data directory, the output of
     /// `sacct -P`, or an SWF trace.
     record: PathBuf,
-    /// slurm.conf files to compare (default: as for --conf).
+    /// slurm.conf files to compare, the current one first (default: as for --conf).
     #[arg(value_name = "FILE")]
     pub(super) confs: Vec<PathBuf>,
     /// Search for better SchedulerParameters, and check them on the later jobs. Changes nothing.
@@ -45,6 +48,12 @@ pub(super) struct Options {
     /// Also write a self-contained report with plots.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+    /// Print JSON.
+    #[arg(long)]
+    json: bool,
+    /// List each job's start and resources in the JSON.
+    #[arg(long, requires = "json")]
+    each_job: bool,
     /// How long nodes are COMPLETING after a job (default: measured in a data directory, else 0).
     #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(..=86_400))]
     cleanup: Option<u64>,
@@ -64,7 +73,7 @@ struct Selection {
 }
 
 fn day(text: &str) -> Result<Time, &'static str> {
-    sacct_values::time(&format!("{text}T00:00:00")).ok_or("expected YYYY-MM-DD")
+    sacct::values::time(&format!("{text}T00:00:00")).ok_or("expected YYYY-MM-DD")
 }
 
 /// Replays `record` under each configuration and returns the comparison table.
@@ -85,16 +94,23 @@ impl Options {
         let mut report = if self.tune {
             tune::run(&workload, &sites)?
         } else {
-            let replayed = sites.iter().map(|site| site.replay(&workload, workload.jobs.len()));
-            let columns = std::iter::once(Ok(Column::as_recorded(&workload))).chain(replayed);
-            Report::new(&workload, &columns.collect::<Result<Vec<_>, _>>()?, 0)
+            let count = workload.jobs.len();
+            let mut columns =
+                replay_all(&sites, &workload, count, &Progress::new(count * sites.len()))?;
+            let current = sites.first().zip(columns.first());
+            let fidelity = current.map(|(site, column)| Fidelity::of(&workload, site, column));
+            columns.insert(0, Column::as_recorded(&workload));
+            Report::new(&workload, columns, 0, fidelity.unwrap_or_default())
         };
         report.notes.extend(sites.iter().filter_map(Site::caveat));
         if let Some(path) = &self.html {
             let written = std::fs::write(path, html::page(&report));
             written.map_err(|error| WhatifError::Io(error).in_file(path))?;
         }
-        Ok(report.text())
+        Ok(match self.json {
+            true => format!("{:#}\n", json::report(&workload, &report, self.each_job)),
+            false => report.text(),
+        })
     }
 
     fn load(&self) -> Result<Workload, WhatifError> {
@@ -113,7 +129,11 @@ impl Options {
         }
         workload.finish(selection.since);
         workload.cleanup = self.cleanup.map_or(workload.cleanup, Span::secs);
-        if workload.jobs.is_empty() { Err(WhatifError::Empty) } else { Ok(workload) }
+        match workload.unreadable.1.first() {
+            _ if !workload.jobs.is_empty() => Ok(workload),
+            Some(cause) => Err(WhatifError::Unreadable(cause.clone())),
+            None => Err(WhatifError::Empty),
+        }
     }
 }
 
@@ -123,11 +143,12 @@ fn parse(bytes: &[u8], selection: &Selection) -> Result<Workload, WhatifError> {
     if !SwfTrace::matches(&text) {
         return sacct::parse(&text, selection);
     }
-    let trace = SwfTrace::parse(&text)?;
+    let (trace, errors) = SwfTrace::parse_valid_lines(&text);
     let mut workload = Workload { skipped: trace.skipped, ..Workload::default() };
+    errors.iter().for_each(|error| workload.add_unreadable(|| error.to_string()));
     for job in trace.jobs {
-        let (cpus, origin) = (job.spec.size.cpus_min, Origin::at(job.arrived));
-        workload.add(job, cpus, origin);
+        let record = Record { submitted: job.arrived, ..Record::default() };
+        workload.add(job, record);
     }
     Ok(workload)
 }

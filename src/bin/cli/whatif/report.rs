@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use flurm_base::{Span, calendar};
 use flurm_ctld::explain::duration;
 use flurm_model::shape::request::gres_requests;
-use flurm_sched::{CompletedJob, QueueMetrics, RecordedJob};
+use flurm_sched::{QueueMetrics, RecordedJob};
 
 use super::Workload;
+use super::fidelity::Fidelity;
 use super::simulate::Column;
 use crate::cli::console::text::{clipped, escaped};
 
@@ -28,8 +29,12 @@ pub(super) struct Group {
 /// The result of `flurm whatif`.
 pub(super) struct Report {
     pub(super) heading: String,
-    /// Each column's name and completed jobs.
-    pub(super) columns: Vec<(String, Vec<CompletedJob>)>,
+    /// The index of the first job that is compared.
+    pub(super) first: usize,
+    pub(super) columns: Vec<Column>,
+    pub(super) fidelity: Fidelity,
+    /// The line for slurm.conf that `--tune` has found.
+    pub(super) recommended: Option<String>,
     pub(super) summary: Vec<Vec<String>>,
     /// Mean waits, under the name of what divides the jobs.
     pub(super) groups: Vec<(&'static str, Vec<Group>)>,
@@ -84,7 +89,13 @@ pub(super) fn groups<K: Ord>(
 
 impl Report {
     /// Compares the jobs from index `first` on.
-    pub(super) fn new(workload: &Workload, columns: &[Column], first: usize) -> Self {
+    pub(super) fn new(
+        workload: &Workload,
+        all: Vec<Column>,
+        first: usize,
+        fidelity: Fidelity,
+    ) -> Self {
+        let columns = &all[..];
         let mut accounts = groups((workload, first), columns, owner, |name| name);
         accounts.sort_by_key(|group| Reverse(group.jobs));
         accounts.truncate(ACCOUNTS_MAX);
@@ -100,23 +111,24 @@ impl Report {
                 counts.iter().map(|(why, count)| format!("{}: {count} times: {why}", column.name)),
             );
         }
-        let served =
-            |it: &Column| (it.name.clone(), it.served[first..].iter().flatten().copied().collect());
         Self {
             heading: heading(workload, first),
-            columns: columns.iter().map(served).collect(),
             summary: summary(columns, first),
             groups: vec![
                 ("size", sizes),
                 (if has_accounts { "account" } else { "user" }, accounts),
             ],
             notes,
+            first,
+            columns: all,
+            fidelity,
+            recommended: None,
         }
     }
 
     /// The rows of a table of mean waits, beginning with its header.
     pub(super) fn rows(&self, by: &str, groups: &[Group]) -> Vec<Vec<String>> {
-        let names = self.columns.iter().map(|(name, _)| name.clone());
+        let names = self.columns.iter().map(|column| column.name.clone());
         let header =
             [format!("wait by {by}")].into_iter().chain(names).chain([String::from("jobs")]);
         let row = |group: &Group| {
@@ -139,9 +151,15 @@ impl Report {
             text.push('\n');
             text.extend(self.rows(by, groups).iter().map(line));
         }
-        text.extend(self.notes.first().map(|_| '\n'));
-        text.extend(self.notes.iter().map(|note| escaped(note) + "\n"));
+        text.push('\n');
+        text.extend(self.remarks().iter().map(|line| escaped(line) + "\n"));
         text
+    }
+
+    /// The lines below the tables.
+    pub(super) fn remarks(&self) -> Vec<String> {
+        let gap = self.notes.first().map(|_| String::new());
+        self.fidelity.lines().into_iter().chain(gap).chain(self.notes.iter().cloned()).collect()
     }
 }
 
@@ -154,7 +172,7 @@ fn heading(workload: &Workload, first: usize) -> String {
         (workload.skipped, ", without ", "that never ran"),
         (workload.unfinished, ", without ", "still running"),
         (jobs.iter().filter(|job| job.started.is_none()).count(), "; ", "have no recorded wait"),
-        (workload.prerequisites.range(first..).count(), "; ", "with dependencies"),
+        (if first == 0 { workload.dependent } else { 0 }, "; ", "with dependencies"),
         (workload.cleanup.as_secs() as usize, "; ", "s of cleanup after each"),
     ];
     let shown = counts.into_iter().filter(|(count, ..)| *count > 0);
@@ -163,9 +181,7 @@ fn heading(workload: &Workload, first: usize) -> String {
 }
 
 fn summary(columns: &[Column], first: usize) -> Vec<Vec<String>> {
-    let failed = |column: &Column, is_refused: bool| {
-        column.failures.iter().filter(|it| it.0 >= first && it.1 == is_refused).count().to_string()
-    };
+    let failed = |column: &Column, is_refused| column.failed(first, is_refused).to_string();
     let percent = |found: &QueueMetrics| match found.utilisation {
         0.0 => String::from("-"),
         part => format!("{:.1} %", part * 100.0),

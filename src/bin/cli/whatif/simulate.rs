@@ -1,19 +1,21 @@
 //! Replays a workload under one slurm.conf.
 
-use std::collections::BTreeMap;
-use std::io::{IsTerminal, Write};
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZero;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use flurm_base::Time;
 use flurm_conf::Conf;
 use flurm_conf::associations::{self, Associations};
-use flurm_model::{AssociationSource, Cluster, Config};
-use flurm_sched::{CompletedJob, QueueMetrics, RecordedJob, Replay, ReplayOutcome, measure};
+use flurm_model::{AssociationSource, Cluster, Config, GresPart, JobSpec};
+use flurm_sched::{
+    CompletedJob, QueueMetrics, RecordedJob, Replay, ReplayOutcome, ReplayStep, measure,
+};
 
-use super::Workload;
 use super::error::WhatifError;
-use crate::cli::console::text::escaped;
+use super::fit;
+use super::progress::Progress;
+use super::workload::{Resources, Workload};
 use crate::conf_files::{self, InvalidConf};
 
 /// A configuration to try.
@@ -31,6 +33,8 @@ pub(super) struct Column {
     pub(super) name: String,
     /// Parallel to the workload's jobs.
     pub(super) served: Vec<Option<CompletedJob>>,
+    /// What the jobs that ran were allocated, of the resources that accounting tracks.
+    pub(super) allocated: Vec<Resources>,
     /// The cluster's CPUs; 0 if unknown.
     cpus: u64,
     /// The jobs that did not run: their index, whether they were refused, and why.
@@ -39,10 +43,20 @@ pub(super) struct Column {
 
 impl Column {
     pub(super) fn as_recorded(workload: &Workload) -> Self {
-        let served = workload.jobs.iter().zip(&workload.cpus);
-        let served =
-            served.map(|(job, cpus)| Some(completed(job, job.arrived, job.started?, *cpus)));
-        Self { name: String::from("as recorded"), served: served.collect(), ..Self::default() }
+        let served = |(at, job): (usize, &RecordedJob)| {
+            Some(completed(job, job.arrived, job.started?, workload.cpus(at)))
+        };
+        Self {
+            name: String::from("as recorded"),
+            served: workload.jobs.iter().enumerate().map(served).collect(),
+            allocated: workload.records.iter().map(|record| record.allocated.clone()).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// The number of jobs from index `first` on that were refused, or else that never started.
+    pub(super) fn failed(&self, first: usize, is_refused: bool) -> usize {
+        self.failures.iter().filter(|it| it.0 >= first && it.1 == is_refused).count()
     }
 
     /// The metrics of the jobs with these indexes.
@@ -67,6 +81,10 @@ impl Site {
         Ok(Self { name, path: path.to_owned(), conf, associations })
     }
 
+    pub(super) fn named(self, name: String) -> Self {
+        Self { name, ..self }
+    }
+
     /// Names the policies that a replay cannot apply.
     pub(super) fn caveat(&self) -> Option<String> {
         let is_enforced = !matches!(self.conf.text("AccountingStorageEnforce"), "" | "0" | "none");
@@ -78,6 +96,15 @@ impl Site {
                 self.name
             )
         })
+    }
+
+    /// The GRES of its nodes that accounting does not track.
+    pub(super) fn untracked_gres(&self) -> BTreeSet<String> {
+        let config = self.config(&BTreeMap::new());
+        let parts =
+            config.nodes.iter().flat_map(|node| GresPart::of_node(node.gres.as_deref(), None));
+        let names = BTreeSet::from_iter(parts.map(|part| format!("gres/{}", part.name)));
+        names.into_iter().filter(|name| !config.settings.accounting.tres.contains(name)).collect()
     }
 
     /// Builds the configuration as a controller would replicate it.
@@ -97,18 +124,44 @@ impl Site {
     }
 
     /// Replays the first `count` jobs.
-    pub(super) fn replay(&self, workload: &Workload, count: usize) -> Result<Column, WhatifError> {
+    fn replay(
+        &self,
+        workload: &Workload,
+        count: usize,
+        progress: &Progress,
+    ) -> Result<Column, WhatifError> {
         let config = self.config(&workload.uids);
         let policy =
             |cluster: &Cluster, now| flurm_ctld::scheduling_policy(&self.conf, cluster, now);
+        let prepare = |cluster: &Cluster, at: usize, spec: &mut JobSpec| {
+            fit::prepare(cluster, &workload.records[at], spec);
+        };
+        let submitted = Vec::from_iter(workload.records.iter().map(|record| record.submitted));
         let mut replay = Replay::new(&config, &workload.jobs[..count]);
         (replay.policy, replay.prerequisites) = (&policy, &workload.prerequisites);
-        replay.cleanup = workload.cleanup;
-        let mut progress = Progress::new();
-        let replayed = replay.run(&mut |step| progress.show(&self.name, step.count, count));
+        (replay.cleanup, replay.hetjobs) = (workload.cleanup, &workload.hetjobs);
+        (replay.prepare, replay.submitted) = (&prepare, &submitted);
+        let (mut allocated, mut done) = (vec![Resources::default(); count], 0);
+        let tracked = &config.settings.accounting.tres;
+        let replayed = replay.run(&mut |step: &ReplayStep<'_>| {
+            for (at, job) in
+                step.started.iter().filter_map(|(at, id)| Some((*at, step.cluster.job(*id)?)))
+            {
+                allocated[at] = Resources::held_by(job);
+                let recorded = &workload.records[at].allocated.gres;
+                let is_known = |name: &String| {
+                    tracked.contains(name) || recorded.iter().any(|it| it.contains_key(name))
+                };
+                allocated[at]
+                    .gres
+                    .iter_mut()
+                    .for_each(|gres| gres.retain(|name, _| is_known(name)));
+            }
+            progress.advance(step.count - std::mem::replace(&mut done, step.count));
+        });
         let replayed = replayed.map_err(|it| WhatifError::Replay(it.text).in_file(&self.path))?;
         let cpus = config.nodes.iter().map(|node| u64::from(node.cpus)).sum();
-        let mut column = Column { name: self.name.clone(), cpus, ..Column::default() };
+        let mut column = Column { name: self.name.clone(), cpus, allocated, ..Column::default() };
         for (at, (outcome, arrived)) in
             replayed.outcomes.into_iter().zip(replayed.arrivals).enumerate()
         {
@@ -126,30 +179,30 @@ impl Site {
     }
 }
 
-/// Reports on standard error: in place on a terminal, and otherwise in a line every few seconds.
-struct Progress {
-    last: Instant,
-    is_terminal: bool,
+/// The number of replays that run at once.
+pub(super) fn threads() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZero::get)
 }
 
-impl Progress {
-    fn new() -> Self {
-        Self { last: Instant::now(), is_terminal: std::io::stderr().is_terminal() }
-    }
-
-    fn show(&mut self, name: &str, done: usize, all: usize) {
-        let (pause_ms, end) = if self.is_terminal { (200, "\x1b[K\r") } else { (5_000, "\n") };
-        if self.last.elapsed() >= Duration::from_millis(pause_ms) {
-            self.last = Instant::now();
-            drop(write!(std::io::stderr(), "{}: {done} of {all} jobs{end}", escaped(name)));
-        }
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.is_terminal {
-            drop(write!(std::io::stderr(), "\x1b[K"));
-        }
-    }
+/// Replays the first `count` jobs under each configuration, in parallel.
+pub(super) fn replay_all(
+    sites: &[Site],
+    workload: &Workload,
+    count: usize,
+    progress: &Progress,
+) -> Result<Vec<Column>, WhatifError> {
+    let together = |sites: &[Site]| {
+        std::thread::scope(|scope| {
+            let start = |site: &Site| {
+                let site = site.clone();
+                scope.spawn(move || site.replay(workload, count, progress))
+            };
+            let running = Vec::from_iter(sites.iter().map(start));
+            let ended = running.into_iter().map(|thread| thread.join());
+            Vec::from_iter(
+                ended.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))),
+            )
+        })
+    };
+    sites.chunks(threads()).flat_map(together).collect()
 }

@@ -5,12 +5,11 @@ use std::path::Path;
 
 use flurm_base::database_tls::DatabaseTls;
 use flurm_conf::{DbdConf, DbdStorage, Diagnostic};
-use flurm_dbd::history::{EXPORT_COLUMNS, export_jobs};
+use flurm_dbd::history::{ALLOCATION_COLUMNS, EXPORT_COLUMNS, export_allocations};
 use flurm_rt::Location;
 
 use super::error::WhatifError;
-use super::sacct::Reader;
-use super::sacct_rows::Header;
+use super::sacct::{Header, Reader};
 use super::{Selection, Workload};
 use crate::conf_files::{self, InvalidConf};
 
@@ -49,12 +48,13 @@ pub(super) fn read(
     tls: DatabaseTls,
     selection: &Selection,
 ) -> Result<Workload, WhatifError> {
-    let (header, mut reader, mut result) =
-        (Header::of(&EXPORT_COLUMNS), Reader::new(selection), Ok(()));
+    let header = Header::of(&[&EXPORT_COLUMNS[..], &ALLOCATION_COLUMNS].concat());
+    let (mut reader, mut result) = (Reader::new(selection), Ok(()));
     flurm_rt_tokio::read_database_with(location, tls, &flurm_dbd::SCHEMA, |tx| {
-        export_jobs(tx, |cells| {
+        export_allocations(tx, |cells, more| {
             if result.is_ok() {
-                result = reader.add(&header.row_of(cells.into()));
+                let row = header.row_of(cells.into_iter().chain(more).collect());
+                result = reader.add(&row, || format!("job {}", row.get("JobID").unwrap_or("?")));
             }
         })
     })?;

@@ -29,7 +29,7 @@ fn read(text: &str) -> Workload {
 }
 
 fn error(text: &str) -> String {
-    parse(text.as_bytes()).err().unwrap().to_string()
+    parse(text.as_bytes()).map_or_else(|error| error.to_string(), |it| it.unreadable.1.join("\n"))
 }
 
 #[test]
@@ -49,6 +49,8 @@ fn every_form_of_a_table_gives_the_same_jobs() {
         table("a|b|c", ""),
         table("a|b", "").replace('\n', "|\n"),
         table("\"a", "x|y"),
+        table("a|b", "c|d"),
+        table("two\nlines|", "for f in *; do\n  cat $f | wc -l\n\ndone|"),
         table("two\nlines", "and\ntwo more"),
         table("a,b", "").lines().map(quoted).collect(),
         plain.clone(),
@@ -58,7 +60,8 @@ fn every_form_of_a_table_gives_the_same_jobs() {
     for bytes in texts.map(String::into_bytes).into_iter().chain([utf16, latin1]) {
         let form = String::from_utf8_lossy(&bytes);
         let workload = parse(&bytes).unwrap_or_else(|error| panic!("{error}\n{form}"));
-        assert_eq!((workload.cpus, workload.skipped), (vec![4, 4], 0), "{form}");
+        let counts = (workload.jobs.len(), workload.skipped, workload.unreadable.0);
+        assert_eq!((counts, workload.cpus(0), workload.cpus(1)), ((2, 0, 0), 4, 4), "{form}");
         assert!(workload.uids.keys().eq(["ann", "bob"]), "{form}");
         for job in workload.jobs {
             assert_eq!(
@@ -105,7 +108,7 @@ fn raw_and_tres_columns_stand_in_for_the_usual_ones() {
 }
 
 #[test]
-fn unreadable_input_is_refused_with_its_cause() {
+fn unreadable_input_is_named_with_its_cause() {
     let plain = table("a", "");
     let cases = [
         ("JobID|Submit|Start\n".to_owned(), "line 1: the header has no column End"),
@@ -120,7 +123,10 @@ fn unreadable_input_is_refused_with_its_cause() {
         (plain.replace("|8G|", "|8X|"), "line 2: invalid ReqMem \"8X\""),
         (plain.replace("05T00:03", "04T00:03"), "line 2: End is before Start"),
         (format!("{plain}3|c|ann|{TIMES}"), "line 5: 6 cells, but the header has 11"),
-        (table("a|b", "c|d"), "line 2: 13 cells, but the header has 11"),
+        (
+            format!("JobName|User|Comment|Submit|Start|End|NCPUS\na|b|ann|c|{TIMES}|1"),
+            "line 2: 8 cells, but the header has 7",
+        ),
         (format!("Cluster|Submit|Start|End|NCPUS\na|{TIMES}|1\nb|{TIMES}|1"), "both a and b"),
         (format!("{TRACE}3 4\n"), "line 6: expected 18 numbers, but found 2"),
         (TRACE.replace("2048", "2G"), "line 4: expected 18 numbers, but column 7 is \"2G\""),
@@ -130,6 +136,67 @@ fn unreadable_input_is_refused_with_its_cause() {
         assert!(error(&text).contains(cause), "{}", error(&text));
     }
     assert!(parse(b"\x1f\x8b\x08").err().unwrap().to_string().contains("gunzip"));
+}
+
+#[test]
+fn an_unreadable_row_costs_no_other() {
+    let rows =
+        [format!("3|c|ann|{TIMES}"), format!("4|c|ann|{TIMES}|many|||1|"), String::from("5|c")];
+    let (first, rest) =
+        table("a", "").split_once("\n1.batch").map(|(a, b)| (a.to_owned(), b.to_owned())).unwrap();
+    let workload = read(&format!("{first}\n{}\n1.batch{rest}", rows.join("\n")));
+    let places = Vec::from_iter(workload.unreadable.1.iter().map(|it| &it[..6]));
+    assert_eq!((workload.jobs.len(), places), (2, vec!["line 3", "line 4", "line 5"]));
+    let workload = read(&TRACE.replace("\n1 10", "\n0 1 2 3 4 5\n1 10"));
+    assert_eq!((workload.jobs.len(), workload.unreadable.0), (1, 1));
+}
+
+#[test]
+fn delimiters_in_constraints_and_command_lines_have_one_reading() {
+    let lines =
+        ["sbatch --wrap ls | wc -l", "sbatch -C a|b job.sh", "sbatch --wrap a||b|4|1G|\nc | d"];
+    for (constraints, line) in
+        ["", "a|b", "[a|b|1]"].into_iter().flat_map(|it| lines.map(|line| (it, line)))
+    {
+        let rest = ["1|4G|cpu=2,node=1", ""];
+        for (head, rest) in
+            ["Constraints|NNodes|ReqMem|ReqTRES|SubmitLine", "Constraints|SubmitLine"]
+                .into_iter()
+                .zip(rest)
+        {
+            let cells = [constraints, rest, line]
+                .into_iter()
+                .enumerate()
+                .filter(|it| it.0 == 0 || !it.1.is_empty());
+            let cells = Vec::from_iter(cells.map(|it| it.1)).join("|");
+            let workload =
+                read(&format!("JobID|Submit|Start|End|ReqCPUS|{head}\n1|{TIMES}|2|{cells}\n"));
+            assert_eq!((workload.jobs.len(), workload.unreadable.0), (1, 0), "{cells}");
+            let features = workload.jobs[0].spec.features.as_deref();
+            assert!(
+                features == Some(constraints) || constraints.is_empty(),
+                "{cells}: {features:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn options_of_the_script_are_not_the_jobs() {
+    let cases = [
+        ("sbatch --exclusive job.sh", true),
+        ("sbatch -p main -H --time 5 --exclus job.sh", true),
+        ("sbatch -J two words --exclusive job.sh", true),
+        ("sbatch --wrap sleep 5 --exclusive", true),
+        ("sbatch job.sh --exclusive", false),
+        ("sbatch -J name job.sh --exclusive", false),
+        ("sbatch --wrap srun --exclusive a.out", false),
+        ("srun -l python --exclusive", false),
+    ];
+    for (line, expected) in cases {
+        let workload = read(&format!("Submit|Start|End|ReqCPUS|SubmitLine\n{TIMES}|1|{line}\n"));
+        assert_eq!(workload.jobs[0].spec.sharing.is_some(), expected, "{line}");
+    }
 }
 
 #[test]
@@ -143,7 +210,7 @@ fn every_form_of_a_trace_gives_the_same_jobs() {
     ];
     for form in forms {
         let workload = read(&form);
-        assert_eq!((workload.jobs.len(), workload.skipped, workload.cpus[0]), (1, 1, 16), "{form}");
+        assert_eq!((workload.jobs.len(), workload.skipped, workload.cpus(0)), (1, 1, 16), "{form}");
         let job = &workload.jobs[0];
         let times = (Time::from_secs(1_000_010), Some(Time::from_secs(1_000_015)));
         assert_eq!((job.arrived, job.started), times);

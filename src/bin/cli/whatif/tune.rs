@@ -6,8 +6,10 @@ use flurm_sched::QueueMetrics;
 
 use super::Workload;
 use super::error::WhatifError;
+use super::fidelity::Fidelity;
+use super::progress::Progress;
 use super::report::{Group, Report, groups, owner, seconds};
-use super::simulate::Site;
+use super::simulate::{Site, replay_all, threads};
 
 /// The share of the jobs that the search sees, in percent.
 const TRAINING_PERCENT: usize = 70;
@@ -32,61 +34,85 @@ pub(super) fn run(workload: &Workload, sites: &[Site]) -> Result<Report, WhatifE
     let ([current], JOBS_MIN..) = (sites, count) else {
         return Err(WhatifError::CannotTune(JOBS_MIN));
     };
-    let (best, mut notes) = search(workload, current, split)?;
+    let progress = Progress::new(0);
+    let (best, mut notes) = search(workload, current, (split, &progress))?;
+    let line = best.as_ref().map(|best| best.name.clone());
     // The earlier jobs run too, so that the later ones meet a queue and a history.
-    let mut columns = vec![current.replay(workload, count)?];
-    let Some(best) = best else {
-        notes.push(String::from(
+    let tuned = best.map(|best| best.named(String::from("tuned")));
+    let both = Vec::from_iter([current.clone()].into_iter().chain(tuned));
+    progress.expect(both.len() * count);
+    let columns = replay_all(&both, workload, count, &progress)?;
+    let fidelity = Fidelity::of(workload, current, &columns[0]);
+    let mut report = Report::new(workload, columns, split, fidelity);
+    report.notes.append(&mut notes);
+    match line {
+        Some(line) => recommend(workload, &mut report, line),
+        None => report.notes.push(String::from(
             "No setting that was tried is clearly better. Keep the configuration.",
-        ));
-        return Ok(with_notes(Report::new(workload, &columns, split), notes));
-    };
-    columns.push(best.replay(workload, count)?);
-    columns[1].name = String::from("tuned");
-    let report = Report::new(workload, &columns, split);
-    let [before, after] = [0, 1].map(|nth| columns[nth].measure(split..count));
-    let line = format!("SchedulerParameters={}", best.conf.scheduler_parameters.0);
+        )),
+    }
+    Ok(report)
+}
+
+/// Recommends `line` if the later jobs confirm it.
+fn recommend(workload: &Workload, report: &mut Report, line: String) {
+    let Report { columns, notes, first, .. } = report;
+    let [before, after] = [0, 1].map(|nth| columns[nth].measure(*first..workload.jobs.len()));
     let change = |old: f64, new: f64| format!("{:+.1} %", 100.0 * (new - old) / old.max(1.0));
     notes.push(format!(
         "On the later jobs, the mean wait changes by {} and the longest by {}.",
         change(before.wait_mean_s, after.wait_mean_s),
         change(before.wait_max_s as f64, after.wait_max_s as f64)
     ));
-    if is_better(&after, &before, &before) {
-        notes.extend([String::from("Recommended for slurm.conf:"), line]);
-        let owners = groups((workload, split), &columns, owner, |name| name);
-        notes.extend(losers(report.groups[0].1.iter().chain(&owners)));
-    } else {
-        notes.push(format!("That does not confirm {line}. Keep the configuration."));
+    if !is_better(&after, &before, &before) {
+        return notes.push(format!("That does not confirm {line}. Keep the configuration."));
     }
-    Ok(with_notes(report, notes))
-}
-
-fn with_notes(mut report: Report, notes: Vec<String>) -> Report {
-    report.notes.extend(notes);
-    report
+    let doubt = if report.fidelity.trusted { "" } else { ", subject to the warning above," };
+    notes.extend([format!("Recommended{doubt} for slurm.conf:"), line.clone()]);
+    let owners = groups((workload, *first), columns, owner, |name| name);
+    notes.extend(losers(report.groups[0].1.iter().chain(&owners)));
+    report.recommended = Some(line);
 }
 
 /// Changes one option at a time, and keeps what helps. Also returns a line for each trial.
+///
+/// Several trials run at once. Those that assumed the wrong result of an earlier one are repeated, so
+/// the number of cores does not change the result.
 fn search(
     workload: &Workload,
     current: &Site,
-    count: usize,
+    (count, progress): (usize, &Progress),
 ) -> Result<(Option<Site>, Vec<String>), WhatifError> {
     let mut lines = vec![format!("Mean and longest wait of the first {count} jobs:")];
-    let mut trial = |site: &Site| {
-        let found = site.replay(workload, count)?.measure(0..count);
-        let (mean, longest) = (seconds(found.wait_mean_s), seconds(found.wait_max_s as f64));
-        lines.push(format!("{mean:>13} {longest:>13}  {}", site.name));
-        Ok::<_, WhatifError>(found)
+    let trials_from = |option: usize, base: &Site| {
+        let of_option = |(nth, (name, forms)): (usize, &(&str, &[&str]))| {
+            Vec::from_iter(
+                forms.iter().filter_map(|form| Some((nth + 1, with_option(base, name, form)?))),
+            )
+        };
+        Vec::from_iter(OPTIONS.iter().enumerate().skip(option).flat_map(of_option))
     };
-    let baseline = trial(current)?;
-    let (mut best, mut lowest) = (None, baseline);
-    for (name, forms) in OPTIONS {
-        let base: Site = best.clone().unwrap_or_else(|| current.clone());
-        for site in forms.iter().filter_map(|form| with_option(&base, name, form)) {
-            let found = trial(&site)?;
-            if is_better(&found, &lowest, &baseline) {
+    // Each trial has the index of the option after its own.
+    let mut trials = [vec![(0, current.clone())], trials_from(0, current)].concat();
+    let (mut best, mut baseline, mut lowest) =
+        (None, QueueMetrics::default(), QueueMetrics::default());
+    while !trials.is_empty() {
+        progress.expect(trials.len() * count + 2 * workload.jobs.len());
+        let sites = Vec::from_iter(trials.iter().take(threads()).map(|(_, site)| site.clone()));
+        let mut valid = sites.len();
+        for (nth, column) in replay_all(&sites, workload, count, progress)?.iter().enumerate() {
+            if nth >= valid {
+                break;
+            }
+            let (found, (next, site)) = (column.measure(0..count), trials.remove(0));
+            let (mean, longest) = (seconds(found.wait_mean_s), seconds(found.wait_max_s as f64));
+            lines.push(format!("{mean:>13} {longest:>13}  {}", site.name));
+            if next == 0 {
+                (baseline, lowest) = (found, found);
+            } else if is_better(&found, &lowest, &baseline) {
+                trials.retain(|(own, _)| *own == next);
+                valid = valid.min(nth + 1 + trials.len());
+                trials.extend(trials_from(next, &site));
                 (best, lowest) = (Some(site), found);
             }
         }
@@ -103,9 +129,8 @@ fn with_option(site: &Site, name: &str, form: &str) -> Option<Site> {
     (!own.last().unwrap_or(&"").eq_ignore_ascii_case(form)).then_some(())?;
     others.push(form);
     others.retain(|word| !word.is_empty());
-    let mut changed = site.clone();
+    let mut changed = site.clone().named(format!("SchedulerParameters={}", others.join(",")));
     changed.conf.scheduler_parameters = Parameters(others.join(","));
-    changed.name = format!("SchedulerParameters={}", others.join(","));
     Some(changed)
 }
 

@@ -1,47 +1,95 @@
 //! A recorded workload, and the dependencies between its jobs.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use flurm_base::{Span, Time};
-use flurm_model::{Dependencies, Dependency, DependencyKind, DependencyTasks};
+use flurm_model::{Amounts, Dependencies, Dependency, DependencyKind, DependencyTasks, Job};
 use flurm_sched::{Milestone, Prerequisites, RecordedJob};
+use serde::Serialize;
 
 /// Of an array that a job depends on, only this many tasks count: the last to arrive.
 const TASKS_MAX: usize = 64;
+/// This many unreadable rows are named.
+const NAMED_MAX: usize = 1_000;
 
 /// A recorded workload.
 #[derive(Default)]
 pub(super) struct Workload {
     pub(super) jobs: Vec<RecordedJob>,
-    /// CPUs of each job in the recording.
-    pub(super) cpus: Vec<u32>,
-    /// Parallel to `jobs`, until [`Self::finish`].
-    pub(super) origins: Vec<Origin>,
+    /// Parallel to `jobs`.
+    pub(super) records: Vec<Record>,
     pub(super) prerequisites: BTreeMap<usize, Prerequisites>,
+    /// The number of jobs with `--dependency`.
+    pub(super) dependent: usize,
+    /// The further components of hetjobs, by the index of the first.
+    pub(super) hetjobs: BTreeMap<usize, Vec<usize>>,
     /// UIDs by user name.
     pub(super) uids: BTreeMap<String, u32>,
     /// Number of jobs skipped because they never ran.
     pub(super) skipped: usize,
     /// Number of jobs skipped because they were still running.
     pub(super) unfinished: usize,
+    /// The number of rows that cannot be read, and the places and causes of the first.
+    pub(super) unreadable: (usize, Vec<String>),
+    /// The columns of sacct that would make the replay more faithful.
+    pub(super) missing_columns: Vec<&'static str>,
     /// Whether the record has the cluster of each job.
     pub(super) names_clusters: bool,
     /// How long nodes are `COMPLETING` after a job.
     pub(super) cleanup: Span,
 }
 
-/// How a job was submitted.
+/// What is known of a job besides its request.
 #[derive(Default)]
-pub(super) struct Origin {
+pub(super) struct Record {
     pub(super) submitted: Time,
     pub(super) id: Option<u32>,
     /// The IDs of its array and task.
     pub(super) task: Option<(u32, u32)>,
+    /// The number of tasks that its array could run at once.
+    pub(super) throttle: Option<usize>,
+    /// The ID of its hetjob, and its offset.
+    pub(super) component: Option<(u32, u32)>,
+    /// Its place in the order of first submissions.
+    pub(super) rank: u32,
+    pub(super) allocated: Resources,
+    /// Whether its request was rebuilt from accounting.
+    pub(super) is_rebuilt: bool,
+    /// Whether it ran in a reservation.
+    pub(super) is_reserved: bool,
 }
 
-impl Origin {
-    pub(super) fn at(submitted: Time) -> Self {
-        Self { submitted, ..Self::default() }
+/// What a job was allocated, as far as that is known.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Resources {
+    pub(super) nodes: Option<u64>,
+    pub(super) cpus: Option<u64>,
+    pub(super) memory_mb: Option<u64>,
+    /// By TRES name.
+    pub(super) gres: Option<BTreeMap<String, u64>>,
+}
+
+impl Resources {
+    pub(super) fn held_by(job: &Job) -> Self {
+        let Amounts { nodes, cpus, memory_mb, mut others, .. } = Amounts::held(job);
+        others.retain(|name, _| name.starts_with("gres/"));
+        let memory_mb = Some(memory_mb).filter(|mb| *mb > 0);
+        Self { nodes: Some(nodes), cpus: Some(cpus), memory_mb, gres: Some(others) }
+    }
+}
+
+impl Record {
+    /// The job's ID as sacct prints it.
+    pub(super) fn name(&self) -> Option<String> {
+        let task = self.task.map(|(array, task)| format!("{array}_{task}"));
+        let component = || self.component.map(|(first, offset)| format!("{first}+{offset}"));
+        task.or_else(component).or_else(|| self.id.map(|id| id.to_string()))
+    }
+
+    /// The ID that its submission got.
+    fn submission(&self) -> Option<u32> {
+        self.task.or(self.component).map(|(id, _)| id).or(self.id)
     }
 }
 
@@ -52,11 +100,13 @@ struct Earlier {
     tasks: BTreeMap<(u32, u32), usize>,
     arrays: BTreeMap<u32, Vec<usize>>,
     names: BTreeMap<(u32, String), usize>,
+    /// The ends of the tasks that hold a place under their array's throttle.
+    places: BTreeMap<u32, BinaryHeap<Reverse<(Time, usize)>>>,
 }
 
 impl Earlier {
-    fn named(&self, dependency: &Dependency, job: &RecordedJob, origin: &Origin) -> Vec<usize> {
-        let (id, own_task) = (dependency.job.0, origin.task.map(|(_, task)| task));
+    fn named(&self, dependency: &Dependency, job: &RecordedJob, record: &Record) -> Vec<usize> {
+        let (id, own_task) = (dependency.job.0, record.task.map(|(_, task)| task));
         let task = match (dependency.kind, dependency.tasks) {
             (DependencyKind::Singleton, _) => {
                 return Vec::from_iter(
@@ -74,9 +124,26 @@ impl Earlier {
         }
     }
 
-    fn add(&mut self, at: usize, job: &RecordedJob, origin: &Origin) {
-        self.ids.extend(origin.id.map(|id| (id, at)));
-        if let Some((array, task)) = origin.task {
+    /// The attempt before a requeue, or else the task that made room under the array's throttle.
+    fn predecessor(&mut self, at: usize, job: &RecordedJob, record: &Record) -> Option<usize> {
+        let attempt = match record.task {
+            Some(task) => self.tasks.get(&task),
+            None => record.id.and_then(|id| self.ids.get(&id)),
+        };
+        let in_array = record.task.zip(record.throttle).zip(job.started).and_then(
+            |(((array, _), most), start)| {
+                let places = self.places.entry(array).or_default();
+                let freed = if places.len() >= most.max(1) { places.pop() } else { None };
+                places.push(Reverse((start + job.ran, at)));
+                freed.map(|Reverse((_, other))| other)
+            },
+        );
+        attempt.copied().or(in_array)
+    }
+
+    fn add(&mut self, at: usize, job: &RecordedJob, record: &Record) {
+        self.ids.extend(record.id.map(|id| (id, at)));
+        if let Some((array, task)) = record.task {
             self.tasks.insert((array, task), at);
             self.arrays.entry(array).or_default().push(at);
         }
@@ -85,59 +152,94 @@ impl Earlier {
 }
 
 impl Workload {
-    pub(super) fn add(&mut self, job: RecordedJob, cpus: u32, origin: Origin) {
+    pub(super) fn add(&mut self, job: RecordedJob, record: Record) {
         self.jobs.push(job);
-        self.cpus.push(cpus);
-        self.origins.push(origin);
+        self.records.push(record);
+    }
+
+    pub(super) fn add_unreadable(&mut self, cause: impl FnOnce() -> String) {
+        self.unreadable.0 += 1;
+        self.unreadable.1.extend((self.unreadable.0 <= NAMED_MAX).then(cause));
+    }
+
+    /// The CPUs of the job with this index in the record.
+    pub(super) fn cpus(&self, at: usize) -> u32 {
+        let allocated = self.records[at].allocated.cpus.and_then(|cpus| u32::try_from(cpus).ok());
+        allocated.unwrap_or(self.jobs[at].spec.size.cpus_min)
     }
 
     /// Drops the jobs from before `since`, sorts the others by arrival and resolves their dependencies.
     pub(super) fn finish(&mut self, since: Option<Time>) {
-        let all = self.jobs.drain(..).zip(self.cpus.drain(..)).zip(self.origins.drain(..));
-        let mut all = Vec::from_iter(all.filter(|(_, origin)| Some(origin.submitted) >= since));
-        all.sort_by_key(|((job, _), _)| job.arrived);
-        let mut earlier = Earlier::default();
-        for (at, ((mut job, cpus), origin)) in all.into_iter().enumerate() {
-            if let Some((prerequisites, eligible)) = self.prerequisites_of(&job, &origin, &earlier)
-            {
-                job.arrived = eligible;
-                self.prerequisites.insert(at, prerequisites);
+        let all = self.jobs.drain(..).zip(self.records.drain(..));
+        let mut all = Vec::from_iter(all.filter(|(_, record)| Some(record.submitted) >= since));
+        all.sort_by_key(|(_, it)| (it.submitted, it.submission(), it.task, it.component));
+        let mut ranks = BTreeMap::new();
+        for (rank, (_, record)) in (0..).zip(&mut all) {
+            record.rank = record.submission().map_or(rank, |id| *ranks.entry(id).or_insert(rank));
+        }
+        all.sort_by_key(|(job, _)| job.arrived);
+        (self.jobs, self.records) = all.into_iter().unzip();
+        // A job starts after those that it waited for, whatever `Eligible` says.
+        let mut order = Vec::from_iter(0..self.jobs.len());
+        order.sort_by_key(|at| self.jobs[*at].started);
+        let (mut earlier, mut hetjobs) = (Earlier::default(), BTreeMap::<_, Vec<usize>>::new());
+        for at in order {
+            self.add_prerequisites(at, &mut earlier);
+            earlier.add(at, &self.jobs[at], &self.records[at]);
+            if let Some((id, _)) = self.records[at].component {
+                hetjobs.entry((id, self.records[at].submitted)).or_default().push(at);
             }
-            earlier.add(at, &job, &origin);
-            self.jobs.push(job);
-            self.cpus.push(cpus);
+        }
+        for mut components in hetjobs.into_values().filter(|all| all.len() > 1) {
+            components.sort_by_key(|at| self.records[*at].component);
+            let first = components.remove(0);
+            components.iter().for_each(|at| self.jobs[*at].arrived = self.jobs[first].arrived);
+            self.hetjobs.insert(first, components);
         }
     }
 
-    /// Also returns when the job became eligible. A dependency that the record contradicts is left out.
-    fn prerequisites_of(
-        &self,
-        job: &RecordedJob,
-        origin: &Origin,
-        earlier: &Earlier,
-    ) -> Option<(Prerequisites, Time)> {
-        let text = job.spec.requests.dependency.as_deref()?;
-        let dependencies = Dependencies::parse(text, u32::MAX).ok()??;
-        let condition = |dependency: &Dependency| {
-            let is_start = matches!(dependency.kind, DependencyKind::After { .. });
-            let milestone = if is_start { Milestone::Start } else { Milestone::End };
-            let others = earlier.named(dependency, job, origin);
+    /// Makes a job arrive after those that it waited for. A dependency that the record contradicts is left out.
+    fn add_prerequisites(&mut self, at: usize, earlier: &mut Earlier) {
+        let (job, record) = (&self.jobs[at], &self.records[at]);
+        let condition = |others: Vec<usize>, milestone: Milestone| {
             let time = |at: &usize| {
                 let other = &self.jobs[*at];
-                Some(other.started? + if is_start { Span(0) } else { other.ran })
+                Some(
+                    other.started?
+                        + if milestone == Milestone::Start { Span(0) } else { other.ran },
+                )
             };
             let met =
                 others.iter().filter_map(time).max().filter(|met| Some(*met) <= job.started)?;
             Some((met, Vec::from_iter(others.into_iter().map(|at| (at, milestone)))))
         };
-        let mut conditions = Vec::from_iter(dependencies.list.iter().filter_map(condition));
+        let text = job.spec.requests.dependency.as_deref();
+        let dependencies = text.and_then(|text| Dependencies::parse(text, u32::MAX).ok().flatten());
+        let of_dependency = |one: &Dependency| {
+            let is_start = matches!(one.kind, DependencyKind::After { .. });
+            condition(
+                earlier.named(one, job, record),
+                if is_start { Milestone::Start } else { Milestone::End },
+            )
+        };
+        let mut conditions =
+            Vec::from_iter(dependencies.iter().flat_map(|it| &it.list).filter_map(of_dependency));
         conditions.sort();
-        conditions.truncate(if dependencies.any { 1 } else { usize::MAX });
-        let met = conditions.last()?.0.max(origin.submitted);
+        conditions.truncate(if dependencies.is_some_and(|it| it.any) { 1 } else { usize::MAX });
+        let is_dependent = !conditions.is_empty();
+        let before = earlier.predecessor(at, job, record);
+        conditions.extend(before.and_then(|other| condition(vec![other], Milestone::End)));
+        let Some(met) = conditions.iter().map(|(met, _)| record.submitted.max(*met)).max() else {
+            return;
+        };
         let mut prerequisites = Prerequisites::default();
-        prerequisites.submitted = origin.submitted;
+        // A requeue renews the submit time.
+        prerequisites.submitted = before
+            .map_or(record.submitted, |other| self.records[other].submitted.min(record.submitted));
         prerequisites.lag = job.arrived.since(met);
         prerequisites.milestones = conditions.into_iter().flat_map(|(_, all)| all).collect();
-        Some((prerequisites, job.arrived.max(met)))
+        self.dependent += usize::from(is_dependent);
+        self.jobs[at].arrived = job.arrived.max(met);
+        self.prerequisites.insert(at, prerequisites);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Span};
-use flurm_model::{Job, Reason};
+use flurm_model::{Job, Reason, Sharing};
 use flurm_sched::{Blocker, Cause, Suggestion};
 
 use super::limits::partition_limit;
@@ -37,8 +37,13 @@ impl ViewContext<'_> {
         shown.findings.extend(self.other_components(job, components));
         let is_unblocked = shown.findings.is_empty();
         shown.findings.extend(self.jobs_ahead(record, is_unblocked, visibility));
-        let is_listed = |one: &&Suggestion| {
-            !matches!(one, Suggestion::Partition(_)) || visibility.partitions().is_ok()
+        let is_listed = |one: &&Suggestion| match one {
+            Suggestion::Partition(_) => visibility.partitions().is_ok(),
+            Suggestion::AnyNodes => !self.keeps_nodes(job),
+            Suggestion::TimeLimit(_)
+            | Suggestion::Tasks(_)
+            | Suggestion::AnyFeatures
+            | Suggestion::SharedNodes => true,
         };
         let suggestions = record.suggestions.iter().filter(is_listed);
         shown.suggestions = suggestions.map(|one| format_suggestion(job, one)).collect();
@@ -229,7 +234,19 @@ fn format_suggestion(job: &Job, suggestion: &Suggestion) -> String {
         }
         Suggestion::Partition(name) => format!("--partition={name}"),
         Suggestion::AnyFeatures => String::from("without --constraint"),
-        Suggestion::AnyNodes => String::from("without --nodelist and --exclude"),
-        Suggestion::SharedNodes => String::from("without --exclusive"),
+        Suggestion::AnyNodes => {
+            let lists =
+                [("--nodelist", &job.spec.nodes_required), ("--exclude", &job.spec.nodes_excluded)];
+            let given =
+                lists.into_iter().filter(|(_, nodes)| !nodes.is_empty()).map(|(name, _)| name);
+            format!("without {}", Vec::from_iter(given).join(" and "))
+        }
+        Suggestion::SharedNodes => String::from(match job.spec.sharing {
+            Some(Sharing::Oversubscribe) => "without --oversubscribe",
+            Some(Sharing::User) => "without --exclusive=user",
+            Some(Sharing::Mcs) => "without --exclusive=mcs",
+            Some(Sharing::Topology) => "without --exclusive=topo",
+            Some(Sharing::Exclusive) | None => "without --exclusive",
+        }),
     }
 }

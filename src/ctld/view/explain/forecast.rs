@@ -1,7 +1,7 @@
 //! Adds a likely start and its bound to an explanation.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Reason};
+use flurm_model::Cluster;
 use serde::{Deserialize, Serialize};
 
 use super::{Explanation, JobExplanation};
@@ -41,16 +41,15 @@ impl From<Explanation> for Forecasts {
 }
 
 impl Forecasts {
-    /// Forecasts the first record that waits for nothing but other jobs.
+    /// Forecasts the first record that will start without anyone's doing.
     pub fn of(explanation: Explanation, cluster: &Cluster, now: Time) -> Self {
         let mut all = Self::from(explanation);
-        let reasons = [Reason::Resources, Reason::Priority].map(Reason::text);
-        let only_queues = |job: &JobExplanation| {
+        let waits = |job: &JobExplanation| {
             job.pending
                 && !job.findings.is_empty()
-                && job.findings.iter().all(|finding| reasons.contains(&finding.reason.as_str()))
+                && job.findings.iter().all(|it| !matches!(it.kind.as_str(), "hold" | "fence"))
         };
-        if let Some(first) = all.jobs.iter_mut().find(|it| only_queues(&it.job)) {
+        if let Some(first) = all.jobs.iter_mut().find(|it| waits(&it.job)) {
             let planned = first.job.expected_start.map(Time::from_secs);
             let found = flurm_sched::likely_start(cluster, now, JobId(first.job.job_id), planned);
             first.likely_start = found.map(|it| it.likely.secs());

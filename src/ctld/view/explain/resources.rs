@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flurm_model::{Job, Node, NodeBase, NodeFlags, NodeName, Reason};
+use flurm_model::{Job, Node, NodeBase, NodeBounds, NodeFlags, NodeName, Reason, Reservation};
 use flurm_sched::{Resource, Shortage, Shortfall, Supply};
 
 use super::{Finding, duration};
@@ -63,6 +63,13 @@ impl ViewContext<'_> {
             let one = plain.as_ref().unwrap_or(one);
             let (kind, tres) = kind_of(&one.resource);
             let mut text = one.describe(&place, found.supply, names);
+            if self.keeps_nodes(job) {
+                let own = if job.spec.nodes_required.is_empty() { "" } else { "--nodelist and " };
+                text = text.replace(
+                    "--nodelist",
+                    &format!("{own}the nodes that it keeps for its restart"),
+                );
+            }
             let (matching, all) = found.matching;
             if matching < all && !matches!(kind, "features" | "tmp_disk" | "nodes") {
                 text += &format!(", on the {matching} of {all} nodes that match its constraints");
@@ -89,13 +96,20 @@ impl ViewContext<'_> {
             Supply::Available => Reason::RequiredNodeNotAvailable,
             Supply::Free | Supply::Configured => reason,
         };
-        all.extend(self.unusable_nodes(reason, found, &place, visibility));
+        all.extend(self.unusable_nodes(job, reason, found, &place, visibility));
         all
+    }
+
+    /// Whether the scheduler requires nodes of an expedited job that its owner has not named.
+    pub(super) fn keeps_nodes(&self, job: &Job) -> bool {
+        let request = self.cluster.restart_request(job, self.now);
+        request.is_some_and(|it| it.nodes_required.len() > job.spec.nodes_required.len())
     }
 
     /// One finding per group of suitable nodes that are out of service or reserved.
     fn unusable_nodes(
         &self,
+        job: &Job,
         reason: Reason,
         found: &Shortfall,
         place: &str,
@@ -108,7 +122,7 @@ impl ViewContext<'_> {
             let why = node.map_or("unavailable", condition).to_owned();
             groups.entry(("unavailable_nodes", why)).or_default().push(name);
         }
-        for (why, nodes) in self.by_reservation(&found.reserved, visibility) {
+        for (why, nodes) in self.by_reservation(job, found, visibility) {
             groups.entry(("reserved_nodes", why)).or_default().extend(nodes);
         }
         for ((kind, why), nodes) in groups {
@@ -123,20 +137,42 @@ impl ViewContext<'_> {
         all
     }
 
-    /// Groups reserved nodes by a description of their next reservation.
+    /// Groups reserved nodes by a description of the first reservation that keeps the job from them.
     fn by_reservation<'n>(
         &self,
-        nodes: &'n [NodeName],
+        job: &Job,
+        found: &'n Shortfall,
         visibility: Visibility<'_>,
     ) -> Vec<(String, Vec<&'n NodeName>)> {
-        let mut left: BTreeSet<&NodeName> = nodes.iter().collect();
-        let mut visible: Vec<_> =
-            self.cluster.reservations().filter(|one| visibility.reservation(one)).collect();
-        visible.sort_by_key(|one| one.times(self.now).0);
+        let mut left: BTreeSet<&NodeName> = found.reserved.iter().collect();
+        let mut take =
+            |nodes: &[NodeName]| Vec::from_iter(nodes.iter().filter_map(|it| left.take(it)));
         let mut groups = Vec::new();
+        for kept in self
+            .cluster
+            .restart_reservations(self.now)
+            .filter(|it| !it.is_for_restart_of(&job.spec))
+        {
+            let why = format!(
+                "kept for the restart of another job (for up to {})",
+                duration(kept.end.since(self.now))
+            );
+            groups.push((why, take(&kept.nodes)));
+        }
+        let most = self.cluster.partition(&found.partition).map(|it| it.conf.time_max);
+        let limit =
+            job.time_limit.min(most.filter(|_| !job.time_limit_fixed).unwrap_or(job.time_limit));
+        let own =
+            job.spec.requests.reservation.as_deref().and_then(|it| self.cluster.reservation(it));
+        let applies = |one: &&Reservation| {
+            let both = own.into_iter().chain([*one]);
+            let bounds = NodeBounds::for_whole_limit(both, &job.spec, limit, self.now);
+            bounds.is_ok_and(|it| it.has_parts() || one.nodes.iter().any(|node| !it.allow(node)))
+        };
+        let visible = self.cluster.reservations().filter(|one| visibility.reservation(one));
+        let mut visible = Vec::from_iter(visible.filter(applies));
+        visible.sort_by_key(|one| one.times(self.now).0);
         for reservation in visible {
-            let own: Vec<&NodeName> =
-                reservation.nodes.iter().filter_map(|name| left.take(name)).collect();
             let (start, end) = reservation.times(self.now);
             let when = match start > self.now {
                 true => format!(
@@ -145,7 +181,10 @@ impl ViewContext<'_> {
                 ),
                 false => format!("ends in {}", duration(end.since(self.now))),
             };
-            groups.push((format!("in reservation {} ({when})", reservation.name), own));
+            groups.push((
+                format!("in reservation {} ({when})", reservation.name),
+                take(&reservation.nodes),
+            ));
         }
         groups.push((String::from("reserved"), left.into_iter().collect()));
         groups.retain(|(_, nodes)| !nodes.is_empty());

@@ -178,6 +178,25 @@ impl<'l> JobLimits<'l> {
         self.with(amounts, |_| true, false)
     }
 
+    /// The limits that the job shares with others while they run: each value, and its current use.
+    pub fn shared(&self) -> Vec<(u64, u64)> {
+        let bounds = [&BEFORE_SELECTION, &AFTER_SELECTION].map(|stage| self.scope.bounds(stage));
+        let with_use = |bound: &Bound<'_>| {
+            let held = self.held(bound);
+            let used = match bound.kind {
+                GrpJobs | Jobs | JobsPerAccount => held.map_or(0, |it| it.jobs.into()),
+                Grp | PerAccount | PerUser => held.map_or(0, |it| it.amounts.of(bound.tres)),
+                GrpRunMins | RunMinsPerAccount | RunMinsPerUser => {
+                    self.usage.remaining(held, bound.tres).exact / 60
+                }
+                GrpSubmit | Submit | SubmitPerAccount | GrpWall | GrpMins | Wall | MinsPerJob
+                | PerJob | PerNode | MinPerJob => return None,
+            };
+            Some((bound.limit, used))
+        };
+        bounds.iter().flatten().filter_map(with_use).collect()
+    }
+
     /// The nodes that already count against the job's limits on nodes (`_find_grp_node_bitmap`).
     pub fn counted_nodes(&self) -> BTreeSet<NodeName> {
         let mut has_group = false;

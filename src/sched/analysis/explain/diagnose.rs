@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time};
+use flurm_model::reservation_flags::{ANY_NODES, FLEX};
 use flurm_model::{Amounts, Cluster, Hold, LimitUsage, LimitViolation, PartitionName, Reason};
 
 use super::{NAMED_MAX, OBSTACLES_MAX, Suggestion, Trials, is_limit, is_resource_reason, lift};
@@ -213,7 +214,8 @@ impl<'a> Diagnoser<'a> {
         partitions.flat_map(|partition| partition.nodes.iter().copied()).collect()
     }
 
-    /// Returns the eligible jobs ahead of `job` in partitions that share nodes with its own.
+    /// Returns the eligible jobs ahead of `job` in partitions that share nodes with its own, except
+    /// those that are confined to another reservation.
     pub fn ahead(&self, job: JobId) -> JobsAhead {
         let Some(own) = self.view(job) else { return JobsAhead::default() };
         let nodes = self.nodes_of(std::iter::once(own));
@@ -221,12 +223,20 @@ impl<'a> Diagnoser<'a> {
         let rivals = partitions.filter(|other| other.nodes.iter().any(|at| nodes.contains(at)));
         let rivals: BTreeSet<&PartitionName> = rivals.map(|other| &other.conf.name).collect();
         let is_own = |id: JobId| id == job || own.het.iter().any(|het| het.members.contains(&id));
+        let is_confined = |view: &JobView| {
+            let name = view.spec.requests.reservation.as_ref();
+            let mut reservations =
+                self.whole.reservations.iter().filter(|it| Some(&it.name) == name);
+            name != own.spec.requests.reservation.as_ref()
+                && reservations.any(|it| !it.has(FLEX | ANY_NODES))
+        };
         let (mut first, mut seen) = (Vec::new(), BTreeSet::new());
         for (view, partition) in queue(&self.whole).into_iter().take_while(|it| !is_own(it.0.id)) {
             let ready =
                 view.hold == Hold::None && view.depends.is_none() && view.tasks_startable > 0;
             let begins = view.spec.begin.is_none_or(|begin| begin <= self.whole.now);
-            let competes = ready && begins && rivals.contains(&partition.conf.name);
+            let competes =
+                ready && begins && !is_confined(view) && rivals.contains(&partition.conf.name);
             if competes && seen.insert(view.id) && first.len() < NAMED_MAX {
                 first.push(view.id);
             }

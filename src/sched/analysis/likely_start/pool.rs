@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use flurm_model::shape::allocation::MemoryNeed;
-use flurm_model::{Job, NodeAllocation};
+use flurm_model::{Job, JobSpec, NodeAllocation, NodeBounds, NodeName};
 
 use crate::{JobView, NodeView, PartitionView, Snapshot};
 
@@ -32,6 +32,7 @@ impl<'s> Pool<'s> {
         snapshot: &'s Snapshot,
         job: &'s JobView,
         partition: &PartitionView,
+        bounds: &NodeBounds,
     ) -> Option<Self> {
         let demand = snapshot.demands(&job.spec, &partition.conf, None).pop()?;
         let wanted = demand.needs.gres.first().map(|request| request.name.clone());
@@ -44,6 +45,7 @@ impl<'s> Pool<'s> {
         let names_all = demand.required.len() >= demand.nodes_min as usize;
         let members = partition.nodes.iter().map(|at| &snapshot.nodes[*at]).filter(|node| {
             node.usable
+                && bounds.allow(&node.name)
                 && demand.suits(node)
                 && (!names_all || demand.required.contains(&node.name))
                 && (wanted.is_none() || size(node)[2] > 0.0)
@@ -52,6 +54,17 @@ impl<'s> Pool<'s> {
         let capacity = sum(nodes.values().copied());
         let pool = Self { snapshot, nodes, capacity, gres, job, overlaps: BTreeMap::new() };
         Some(pool).filter(|pool| !pool.nodes.is_empty())
+    }
+
+    /// The size of those of `nodes` that are in the pool.
+    pub(super) fn size_of(&self, nodes: &[NodeName]) -> Amount {
+        sum(nodes.iter().filter_map(|name| self.nodes.get(name.as_str()).copied()))
+    }
+
+    /// Whether a job takes from the pool. Another reservation is withheld as a whole instead.
+    fn is_used_by(&self, spec: &JobSpec) -> bool {
+        spec.requests.reservation.is_none()
+            || spec.requests.reservation == self.job.spec.requests.reservation
     }
 
     /// A job's allocated resources in the pool, if it has any.
@@ -71,7 +84,8 @@ impl<'s> Pool<'s> {
             })
         };
         let shares = job.allocation.iter().flat_map(|all| &all.shares).filter(|it| it.is_open());
-        Some(sum(shares.filter_map(amount))).filter(|amount| amount[0] > 0.0)
+        Some(sum(shares.filter_map(amount)))
+            .filter(|amount| amount[0] > 0.0 && self.is_used_by(&job.spec))
     }
 
     /// A pending job's request within the pool, if it has any. Jobs other than the one being
@@ -87,8 +101,8 @@ impl<'s> Pool<'s> {
             let common = usable.iter().filter(|node| self.nodes.contains_key(node.name.as_str()));
             common.count() as f64 / usable.len().max(1) as f64
         });
-        let part =
-            Some(if job.id == self.job.id { 1.0 } else { overlap }).filter(|it| *it > 0.0)?;
+        let part = Some(if job.id == self.job.id { 1.0 } else { overlap })
+            .filter(|it| *it > 0.0 && self.is_used_by(&job.spec))?;
         let demand = self.snapshot.demands(&job.spec, &partition.conf, None).pop()?;
         let (needs, node) = (&demand.needs, self.capacity.map(|it| it / self.nodes.len() as f64));
         let cpus = needs.cpus.max(needs.cpus_per_node * u64::from(demand.nodes_min)) as f64;

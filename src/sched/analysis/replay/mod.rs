@@ -9,7 +9,7 @@ pub(crate) mod swf;
 pub(crate) mod tests;
 mod world;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{Cluster, Config, JobSpec, Refusal};
@@ -70,6 +70,12 @@ pub struct Replay<'r> {
     pub policy: &'r dyn Fn(&Cluster, Time) -> Policy,
     /// How long nodes stay `COMPLETING` after a job.
     pub cleanup: Span,
+    /// The further components of hetjobs, by the index of the first.
+    pub hetjobs: &'r BTreeMap<usize, Vec<usize>>,
+    /// When each job was submitted, which orders jobs of equal priority. Its arrival if it is missing.
+    pub submitted: &'r [Time],
+    /// Adapts the request of the job with an index to the cluster.
+    pub prepare: &'r dyn Fn(&Cluster, usize, &mut JobSpec),
 }
 
 /// The state of a replay after the scheduling passes of one instant.
@@ -81,6 +87,8 @@ pub struct ReplayStep<'s> {
     pub now: Time,
     /// The jobs that have just arrived, with their indexes.
     pub arrived: &'s [(usize, JobId)],
+    /// The jobs that have just started, with their indexes.
+    pub started: &'s [(usize, JobId)],
     /// The number of jobs that have arrived so far.
     pub count: usize,
 }
@@ -99,8 +107,18 @@ impl<'r> Replay<'r> {
     /// A replay without dependencies, `SchedulerParameters` and cleanup time.
     pub fn new(config: &'r Config, jobs: &'r [RecordedJob]) -> Self {
         static INDEPENDENT: BTreeMap<usize, Prerequisites> = BTreeMap::new();
+        static SINGLE: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         let policy = &|cluster: &Cluster, _| Policy::default().with_state(cluster);
-        Self { config, jobs, prerequisites: &INDEPENDENT, policy, cleanup: Span(0) }
+        Self {
+            config,
+            jobs,
+            prerequisites: &INDEPENDENT,
+            policy,
+            cleanup: Span(0),
+            hetjobs: &SINGLE,
+            submitted: &[],
+            prepare: &|_, _, _| {},
+        }
     }
 
     /// Runs until no further job can start.
@@ -111,6 +129,7 @@ impl<'r> Replay<'r> {
         let mut arrivals = Arrivals::new(self.jobs, self.prerequisites);
         let mut world = World::new(self, arrivals.next_time().unwrap_or_default())?;
         let (mut idle, mut count, mut arrived) = (0, 0, Vec::new());
+        let followers = BTreeSet::from_iter(self.hetjobs.values().flatten());
         while idle < IDLE_MAX {
             match arrivals.next_time().into_iter().chain(world.next_event()).min() {
                 Some(next) => (world.now, idle) = (next.max(world.now + PASS_EVERY), 0),
@@ -122,7 +141,9 @@ impl<'r> Replay<'r> {
             arrivals.reach(world.milestones.drain(..), world.now);
             arrived.clear();
             while let Some(at) = arrivals.pop(world.now) {
-                arrived.extend(world.submit(at).map(|job| (at, job)));
+                if !followers.contains(&at) {
+                    arrived.extend(world.submit(at));
+                }
                 count += 1;
             }
             world.schedule();
@@ -131,8 +152,15 @@ impl<'r> Replay<'r> {
                 cluster: &world.cluster,
                 now: world.now,
                 arrived: &arrived,
+                started: &world.started,
                 count,
             });
+            world.started.clear();
+        }
+        for (first, others) in self.hetjobs.range(..self.jobs.len()) {
+            for at in others.iter().filter(|at| **at < self.jobs.len()) {
+                arrivals.times[*at] = arrivals.times[*first];
+            }
         }
         Ok(Replayed { outcomes: world.outcomes(), arrivals: arrivals.times })
     }

@@ -76,6 +76,12 @@ impl SwfTrace {
     /// # Errors
     /// Names the first invalid line.
     pub fn parse(text: &str) -> Result<Self, SwfError> {
+        let (trace, errors) = Self::parse_valid_lines(text);
+        errors.into_iter().next().map_or(Ok(trace), Err)
+    }
+
+    /// Reads the valid lines of a trace, and returns an error for each other one.
+    pub fn parse_valid_lines(text: &str) -> (Self, Vec<SwfError>) {
         let header = |key: &str| {
             text.lines().find_map(|line| {
                 let (name, value) = line.trim_start().strip_prefix(';')?.split_once(':')?;
@@ -85,21 +91,22 @@ impl SwfTrace {
         let begun = Time::from_secs(header("UnixStartTime").unwrap_or(0).into());
         let mut trace =
             Self { cpus: header("MaxProcs"), nodes: header("MaxNodes"), ..Self::default() };
-        let mut previous = None;
+        let (mut previous, mut errors) = (None, Vec::new());
         for (at, line) in (1..).zip(text.lines()).filter(|(_, line)| !is_comment(line)) {
-            let wrong = |fault| SwfError { line: at, fault };
-            let columns = numbers(line).map_err(wrong)?;
-            // The parts of a checkpointed job (status 2 to 4) follow the line that sums them up.
-            let is_same_job = previous.replace(columns[JOB]) == Some(columns[JOB]);
-            if is_same_job && (2..=4).contains(&columns[STATUS]) {
-                continue;
-            }
-            match job(&columns, begun).map_err(wrong)? {
-                Some(job) => trace.jobs.push(job),
-                None => trace.skipped += 1,
-            }
+            let read = numbers(line).and_then(|columns| {
+                // The parts of a checkpointed job (status 2 to 4) follow the line that sums them up.
+                let is_same_job = previous.replace(columns[JOB]) == Some(columns[JOB]);
+                if !(is_same_job && (2..=4).contains(&columns[STATUS])) {
+                    match job(&columns, begun)? {
+                        Some(job) => trace.jobs.push(job),
+                        None => trace.skipped += 1,
+                    }
+                }
+                Ok(())
+            });
+            errors.extend(read.err().map(|fault| SwfError { line: at, fault }));
         }
-        Ok(trace)
+        (trace, errors)
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Actor, Batch, BatchEnd, Cluster, ClusterAct, Command, Event, FORMAT_VERSION, LimitUsage, Node,
-    NodeFacts, Reason, Refusal, Reply,
+    Actor, Batch, BatchEnd, Cluster, ClusterAct, Command, Event, FORMAT_VERSION, JobSpec,
+    LimitUsage, Node, NodeFacts, Reason, Refusal, Reply,
 };
 
 use super::{Milestone, PASS_EVERY, Replay, ReplayOutcome};
@@ -33,6 +33,7 @@ pub(crate) struct World<'r> {
     /// When the last pass asked for another.
     again_at: Option<Time>,
     pub(super) milestones: Vec<(usize, Milestone)>,
+    pub(super) started: Vec<(usize, JobId)>,
     script: Arc<Batch>,
 }
 
@@ -40,6 +41,7 @@ impl<'r> World<'r> {
     pub(crate) fn new(replay: &'r Replay<'r>, at: Time) -> Result<Self, Refusal> {
         let mut config = Box::new(replay.config.clone());
         // Nothing would run the site's programs or take its records.
+        config.settings.power.saves = false;
         (config.settings.programs, config.settings.recording) = Default::default();
         let mut cluster = Cluster::default();
         cluster.apply(&Command::OfCluster { at, act: ClusterAct::Finalize(FORMAT_VERSION) });
@@ -60,6 +62,7 @@ impl<'r> World<'r> {
             completing: Agenda::new(),
             again_at: None,
             milestones: Vec::new(),
+            started: Vec::new(),
             script: Arc::new(Batch { script: String::from("#!/bin/sh\n"), ..Batch::default() }),
         })
     }
@@ -87,28 +90,48 @@ impl<'r> World<'r> {
         applied.reply
     }
 
-    /// Submits the job with index `at`, and returns its ID unless it is refused.
-    pub(crate) fn submit(&mut self, at: usize) -> Option<JobId> {
-        let mut spec = Box::new(self.replay.jobs[at].spec.clone());
-        // The job is already eligible, and its script is irrelevant.
-        (spec.begin, spec.deadline, spec.array, spec.mail) = Default::default();
-        if spec.requests.dependency.is_some() || spec.requests.reservation.is_some() {
-            spec.requests.dependency = None;
-            spec.requests.reserve(None);
-        }
-        spec.batch = Some(Arc::clone(&self.script));
-        let by = Actor { uid: spec.uid, privileged: true };
-        let text = match self.apply(&Command::Submit { at: self.now, key: None, by, spec }) {
+    /// Submits the job with index `first`, or all components of its hetjob. Returns their indexes and IDs.
+    pub(crate) fn submit(&mut self, first: usize) -> Vec<(usize, JobId)> {
+        let others = self.replay.hetjobs.get(&first).into_iter().flatten().copied();
+        let all = Vec::from_iter(
+            [first].into_iter().chain(others).filter(|at| *at < self.outcomes.len()),
+        );
+        let mut specs = Vec::from_iter(all.iter().map(|at| self.request(*at)));
+        let at = self.replay.submitted.get(first).map_or(self.now, |at| self.now.min(*at));
+        specs.iter_mut().for_each(|spec| spec.begin = (at < self.now).then_some(self.now));
+        specs[0].batch = Some(Arc::clone(&self.script));
+        let (key, by) = (None, Actor { uid: specs[0].uid, privileged: true });
+        let command = match specs.len() {
+            1 => Command::Submit { at, key, by, spec: Box::new(specs.remove(0)) },
+            _ => Command::SubmitHet { at, key, by, specs, client: None },
+        };
+        let text = match self.apply(&command) {
             Reply::Submitted { job, .. } => {
-                self.indexes.insert(job, at);
-                return Some(job);
+                let het = self.cluster.job(job).and_then(|job| job.het.as_ref());
+                let ids = het.map_or(vec![job], |het| het.members.clone());
+                self.indexes.extend(ids.iter().copied().zip(all.iter().copied()));
+                return all.into_iter().zip(ids).collect();
             }
             Reply::Refused(refusal) => refusal.text,
             other => format!("{other:?}"),
         };
-        self.outcomes[at] = Some(ReplayOutcome::Refused(text));
-        self.milestones.extend([(at, Milestone::Start), (at, Milestone::End)]);
-        None
+        for at in all {
+            self.outcomes[at] = Some(ReplayOutcome::Refused(text.clone()));
+            self.milestones.extend([(at, Milestone::Start), (at, Milestone::End)]);
+        }
+        Vec::new()
+    }
+
+    /// The request of a job that is already eligible.
+    fn request(&self, at: usize) -> JobSpec {
+        let mut spec = self.replay.jobs[at].spec.clone();
+        (spec.deadline, spec.array, spec.mail, spec.batch) = Default::default();
+        if spec.requests.dependency.is_some() || spec.requests.reservation.is_some() {
+            spec.requests.dependency = None;
+            spec.requests.reserve(None);
+        }
+        (self.replay.prepare)(&self.cluster, at, &mut spec);
+        spec
     }
 
     /// Runs passes until one is complete and preempts nothing.
@@ -119,10 +142,10 @@ impl<'r> World<'r> {
                 return;
             }
             let (cluster, now) = (&self.cluster, self.now);
-            let (snapshot, nodes) = self.snapshot.current(cluster, now);
+            let Some((snapshot, scratch)) = self.snapshot.current(cluster, now) else { return };
             let ledger = LimitUsage::apart(cluster, now);
             let (plan, selected) =
-                plan_starts(snapshot, nodes, ledger, &(self.replay.policy)(cluster, now));
+                plan_starts(snapshot, scratch, ledger, &(self.replay.policy)(cluster, now));
             self.again_at = plan.again_at;
             let (preempt, is_cut) = (plan.preempt_command(now), plan.starts.len() >= STARTS_MAX);
             // `apply` may refuse a start, which then has no event.
@@ -151,6 +174,7 @@ impl<'r> World<'r> {
         let cpus = job.allocation.as_ref().map_or(0, |allocation| allocation.cpus());
         self.outcomes[at] = Some(ReplayOutcome::Started(self.now, cpus));
         self.milestones.push((at, Milestone::Start));
+        self.started.push((at, id));
     }
 
     /// Completes and cleans up the jobs that are due.

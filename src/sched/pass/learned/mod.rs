@@ -2,15 +2,20 @@
 //!
 //! Each level of the queue (expediting, reservations, a `PriorityTier`) is walked three times:
 //!
-//! 1. In priority order, for the jobs up to each partition's first waiting one, and for protected jobs.
+//! 1. In priority order, for the jobs up to each partition's first waiting one, and for protected jobs
+//!    until one of them is booked too.
 //! 2. Shortest prediction first, for the others. Each starts if it fits around the bookings so far.
 //! 3. In priority order again, which books those that are left and gives them their reasons.
 //!
 //! In the second walk a job only has to fit for its predicted time, provided that even its time limit
 //! ends before [`Policy::delay_limit`] of every booked job. So a wrong prediction costs a bounded delay.
+//! In all walks, [`limits`] replaces time limits that are far too long.
 
+mod limits;
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Span, Time};
 
@@ -19,9 +24,6 @@ use crate::pass::queue::{Entry, is_same_level};
 use crate::pass::state::Pass;
 use crate::{JobView, PartitionView, Policy};
 
-/// A job whose wait and time limit together exceed this is booked in priority order. No prediction
-/// extends a wait beyond it either.
-const HORIZON: Span = Span::secs(48 * 3_600);
 /// How far a prediction may reach into a booking. The booked job usually starts earlier anyhow,
 /// because the jobs that it waits for end before their limits.
 const OVERLAP: Span = Span::secs(30 * 60);
@@ -31,7 +33,7 @@ impl Policy {
     /// longest that its partition has seen.
     pub(crate) fn delay_limit(&self, job: JobId, partition: &str, now: Time) -> Time {
         let limit = self.cluster().and_then(|cluster| {
-            let allowance = Span(cluster.longest_wait(partition, now).0 / 4 * 3).min(HORIZON);
+            let allowance = Span(cluster.longest_wait(partition, now).0 / 5 * 3);
             Some(cluster.job(job)?.eligible? + allowance)
         });
         match flurm_base::planted::is("sched_trusts_every_prediction") {
@@ -49,13 +51,23 @@ impl<'a> Pass<'a> {
     ) {
         let mut levels = queue.chunk_by(is_same_level).peekable();
         while let Some(level) = levels.next() {
-            let mut behind = Vec::new();
-            for entry in level {
-                if self.may_be_reordered(*entry) {
-                    behind.push(*entry);
-                } else if !self.step(*entry, each) {
+            let (mut behind, mut protected) = (Vec::new(), BTreeSet::new());
+            for &(job, partition) in level {
+                let (name, is_behind) =
+                    (&partition.conf.name, self.may_be_reordered((job, partition)));
+                if is_behind
+                    && (protected.contains(name) || !self.may_set_longest_wait(job, partition))
+                {
+                    behind.push((job, partition));
+                } else if !self.step((job, partition), each) {
                     return;
+                } else if is_behind && self.backfill.iter().any(|it| it.start_of(job.id).is_some())
+                {
+                    protected.insert(name);
                 }
+            }
+            if self.ends_early && levels.peek().is_none() {
+                behind.retain(|(job, _)| !self.lacks_cpus(job, Span::secs(1)));
             }
             let mut order = Vec::from_iter(behind.iter().map(|it| (self.prediction(*it), *it)));
             order.sort_by_key(|(predicted, _)| *predicted);
@@ -67,7 +79,9 @@ impl<'a> Pass<'a> {
                     return;
                 }
             }
-            if !self.walk_in_order(&behind, levels.peek().is_none(), each) {
+            // Whatever fits has started, so further bookings serve only the levels below.
+            let is_last = levels.peek().is_none();
+            if is_last && self.ends_early || !self.walk_in_order(&behind, is_last, each) {
                 return;
             }
             // No job delays one of a higher level.
@@ -76,12 +90,9 @@ impl<'a> Pass<'a> {
     }
 
     fn may_be_reordered(&self, (job, partition): Entry<'a>) -> bool {
-        let eligible = self.policy.job(job.id).and_then(|record| record.eligible);
-        let wait = eligible.map_or(Span(0), |since| self.snapshot.now.since(since));
         self.is_behind(job, partition)
             && job.het.is_none()
             && job.spec.requests.reservation.is_none()
-            && wait + self.full_length(job, partition) <= HORIZON
     }
 
     fn prediction(&self, (job, partition): Entry<'a>) -> Span {

@@ -49,8 +49,39 @@ fn wide_job_in_a_stream(longest: u64) -> Vec<i64> {
 
 #[test]
 fn predictions_delay_the_first_job_by_less_than_the_longest_wait() {
-    // By 24,700 the wait has decayed to 7,861 s, which puts the delay limit at 25,897. The last job
-    // whose time limit ends by then starts at 24,652.
-    assert_eq!(wide_job_in_a_stream(8_000), [24_752, 20_002]);
+    // By 23,500 the wait has decayed to 7,871 s, which puts the delay limit at 24,723. The last job
+    // whose time limit ends by then starts at 23,502.
+    assert_eq!(wide_job_in_a_stream(8_000), [23_602, 20_002]);
     assert_eq!(wide_job_in_a_stream(1_000), [20_100, 20_200]);
+}
+
+const THREE_DAYS: u32 = 3 * 24 * 60;
+
+#[test]
+fn a_default_limit_does_not_keep_a_short_job_from_a_gap() {
+    // The learned limits are 7,400 s for user 1 and 47,200 s for user 2.
+    let jobs = [
+        (1, 0, 1, 100),
+        (2, 0, 1, 20_000),
+        (2, 30_000, 3, 20_000),
+        (2, 30_001, 4, 10),
+        (1, 30_002, 1, 100),
+    ];
+    let jobs = jobs.map(|(uid, at, cpus, ran)| of(uid, THREE_DAYS, job(at, cpus, ran)));
+    assert_eq!(replayed(&jobs, false)[3..], [50_000, 50_010]);
+    assert_eq!(replayed(&jobs, true)[3..], [50_000, 30_002]);
+}
+
+#[test]
+fn jobs_that_outlast_their_learned_limits_cannot_starve_a_wide_one() {
+    // Every six hours, a user with a short history submits a job of 17 hours.
+    let mut jobs =
+        Vec::from_iter((0..40).map(|uid| of(uid, THREE_DAYS, job(10 * i64::from(uid), 1, 1))));
+    jobs.push(of(99, THREE_DAYS, job(1_000, 1, 61_200)));
+    jobs.push(of(99, THREE_DAYS, job(1_001, 4, 10)));
+    jobs.extend(
+        (0..40).map(|uid| of(uid, THREE_DAYS, job(2_000 + 21_600 * i64::from(uid), 1, 61_200))),
+    );
+    // It is overdue after a day. The last job before that starts at 66,800.
+    assert_eq!(replayed(&jobs, true)[41], 66_800 + 61_200);
 }

@@ -32,7 +32,7 @@ proptest! {
         let replay = crate::Replay::new(&config, &recorded);
         let mut world = World::new(&replay, Time::from_secs(1_000_000)).unwrap();
         for at in 0..recorded.len() {
-            world.submit(at).unwrap();
+            assert_eq!(world.submit(at).len(), 1);
         }
         while { world.schedule(); !world.running.is_empty() } {
             let snapshot = Snapshot::of(&world.cluster, world.now);

@@ -1,7 +1,8 @@
 //! A pass that decides only starts and preemption, for replays.
 //!
 //! A booking matters only to the later jobs that could start now. So the walk ends once none of those
-//! that are left has enough CPUs, and it gives the same starts as a whole pass.
+//! that are left has enough CPUs, and a booking that begins after all of them would have ended is
+//! made only if another overlaps it. The starts are those of a whole pass.
 
 #[cfg(test)]
 mod tests;
@@ -10,9 +11,11 @@ use flurm_base::{Span, Time};
 use flurm_model::shape::allocation::cpus_least;
 use flurm_model::{Chosen, LimitUsage};
 
+use crate::backfill::plan::Backfill;
+use crate::backfill::timeline::Timeline;
 use crate::pass::queue::Entry;
 use crate::pass::state::Pass;
-use crate::{JobView, NodeView, Plan, Policy, Snapshot};
+use crate::{BackfillLimits, JobView, NodeView, PartitionView, Plan, Policy, Snapshot};
 
 /// The free CPUs during a pass.
 #[derive(Default)]
@@ -21,24 +24,36 @@ pub(super) struct FreeCpus {
     version: Option<usize>,
     /// The nodes that have any.
     nodes: Vec<usize>,
-    /// Their number, by the time at which bookings fill their nodes.
+    /// Times at which bookings fill nodes, each with the number of CPUs that stay free until then.
     steps: Vec<(Time, u64)>,
 }
 
-/// Runs the pass on `nodes`, which must equal the snapshot's. It changes only those that jobs start
-/// on or close. The plan has neither pending reasons nor expected starts.
+/// Memory that one pass leaves to the next, as long as only the use of the nodes changes.
+#[derive(Default)]
+pub(crate) struct Scratch {
+    /// Must equal the snapshot's nodes. A pass changes only those that jobs start on or close.
+    pub(crate) nodes: Vec<NodeView>,
+    pub(crate) timeline: Timeline,
+}
+
+/// Runs the pass. The plan has neither pending reasons nor expected starts.
 pub(crate) fn plan_starts(
     snapshot: &Snapshot,
-    nodes: &mut Vec<NodeView>,
+    scratch: &mut Scratch,
     ledger: Option<LimitUsage<'_>>,
     policy: &Policy,
 ) -> (Plan, Vec<Vec<Chosen>>) {
-    let mut pass = Pass::on(std::mem::take(nodes), snapshot, ledger, policy);
+    let Scratch { nodes, timeline } = std::mem::take(scratch);
+    let mut pass = Pass::on(nodes, snapshot, ledger, policy);
+    if let Some(backfill) = &mut pass.backfill {
+        backfill.spare = timeline;
+    }
     pass.ends_early = only_free_cpus_count(snapshot);
     pass.omit_descriptions();
     pass.walk(Pass::visit);
     let again_at = pass.again_at(true);
-    *nodes = pass.nodes;
+    let timeline = pass.backfill.map(Backfill::into_timeline).unwrap_or_default();
+    *scratch = Scratch { nodes: pass.nodes, timeline };
     let plan = Plan { starts: pass.starts, preempt: pass.preempt, again_at, ..Plan::default() };
     (plan, pass.selected)
 }
@@ -58,14 +73,40 @@ fn only_free_cpus_count(snapshot: &Snapshot) -> bool {
 }
 
 impl<'a> Pass<'a> {
-    /// The entries up to the last that may still start.
-    pub(super) fn relevant<'e>(&mut self, mut entries: &'e [Entry<'a>]) -> &'e [Entry<'a>] {
-        while let Some(((job, partition), earlier)) = entries.split_last()
-            && self.lacks_cpus(job, self.gap_needed(job, partition))
-        {
-            entries = earlier;
+    /// Walks the entries up to the last that may still start.
+    pub(super) fn walk_to_last_start(
+        &mut self,
+        entries: &[Entry<'a>],
+        each: &mut impl FnMut(&mut Self, &'a JobView, &'a PartitionView),
+    ) -> bool {
+        let gap = |(job, partition): &Entry<'a>| self.gap_needed(job, partition);
+        let (mut candidates, mut bookings) = (Vec::from_iter(entries.iter().map(gap).zip(0..)), 0);
+        for (nth, &(job, partition)) in entries.iter().enumerate() {
+            let mut is_out =
+                |&(gap, at): &(Span, usize)| at < nth || self.lacks_cpus(entries[at].0, gap);
+            while candidates.pop_if(|last| is_out(last)).is_some() {}
+            let made = self.backfill.as_ref().map_or(0, Backfill::bookings_made);
+            if std::mem::replace(&mut bookings, made) != made {
+                candidates.retain(|&(gap, at)| at >= nth && !self.lacks_cpus(entries[at].0, gap));
+                self.horizon = candidates.iter().map(|(gap, _)| self.snapshot.now + *gap).max();
+            }
+            if candidates.is_empty() {
+                break;
+            }
+            let is_ignored = self.backfill.as_ref().is_some_and(|it| it.bookings_left() == 0)
+                && self.policy.backfill == BackfillLimits::default()
+                && self.only_books(job, partition)
+                && self.lacks_cpus(job, self.gap_needed(job, partition));
+            if !is_ignored && !self.step((job, partition), each) {
+                return false;
+            }
         }
-        entries
+        true
+    }
+
+    /// Whether a job that does not start affects others through its booking alone.
+    pub(super) fn only_books(&self, job: &JobView, partition: &PartitionView) -> bool {
+        self.is_behind(job, partition) && self.blocking.blocks(job, partition)
     }
 
     /// Whether too few CPUs stay free for `length`. Always false unless the pass may end early.
@@ -78,8 +119,9 @@ impl<'a> Pass<'a> {
             self.count_free_cpus(version);
         }
         let end = self.snapshot.now + length;
-        let lasting = self.free_cpus.steps.iter().filter(|(until, _)| *until >= end);
-        lasting.map(|(_, cpus)| cpus).sum::<u64>() < cpus_least(&job.spec).max(1)
+        let steps = &self.free_cpus.steps;
+        let lasting = steps.get(steps.partition_point(|(until, _)| *until < end));
+        lasting.map_or(0, |(_, cpus)| *cpus) < cpus_least(&job.spec).max(1)
     }
 
     fn count_free_cpus(&mut self, version: usize) {
@@ -97,5 +139,7 @@ impl<'a> Pass<'a> {
                 None => steps.push((until, cpus)),
             }
         }
+        steps.sort_unstable();
+        (1..steps.len()).rev().for_each(|nth| steps[nth - 1].1 += steps[nth].1);
     }
 }

@@ -1,45 +1,43 @@
 //! Reads the jobs in the output of `sacct -P` from any cluster. Columns are identified by the header.
 
+mod command_line;
+mod readings;
+mod requests;
+mod rows;
+pub(super) mod values;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Span, Time};
-use flurm_model::{JobSpec, Limit, PartitionName, Size};
+use flurm_model::{JobSpec, PartitionName};
 use flurm_sched::RecordedJob;
 
+use self::command_line::CommandLine;
+pub(super) use self::rows::Header;
+use self::rows::Row;
+use self::values::{duration, limit, time};
+use super::Selection;
 use super::error::WhatifError;
-use super::sacct_rows::{Header, Row};
-use super::sacct_values::{count, duration, memory, time, tres};
-use super::{Origin, Selection, Workload, sacct_requests};
+use super::workload::{Record, Workload};
 
 /// First synthetic UID for users without a `UID` value.
 const UID_FIRST: u32 = 100_000;
 /// Columns that give the CPUs, in order of preference.
 const CPUS: [&str; 5] = ["ReqCPUS", "AllocCPUS", "NCPUS", "ReqTRES", "AllocTRES"];
-/// Columns that affect a replay.
-const USED: [&str; 23] = [
-    "Account",
-    "AllocCPUS",
-    "AllocTRES",
-    "Cluster",
-    "Elapsed",
-    "ElapsedRaw",
-    "Eligible",
-    "End",
-    "JobID",
-    "JobIDRaw",
-    "NCPUS",
-    "NNodes",
-    "Partition",
-    "QOS",
-    "ReqCPUS",
-    "ReqMem",
-    "ReqTRES",
-    "Start",
-    "Submit",
-    "Timelimit",
-    "TimelimitRaw",
-    "UID",
-    "User",
+/// Columns that make a replay more faithful, each with those that can stand in for it.
+const HELPFUL: [&[&str]; 12] = [
+    &["JobID"],
+    &["User", "UID"],
+    &["Account"],
+    &["QOS"],
+    &["Partition"],
+    &["Eligible"],
+    &["Elapsed", "ElapsedRaw"],
+    &["Timelimit", "TimelimitRaw"],
+    &["Constraints"],
+    &["ReqTRES"],
+    &["AllocTRES"],
+    &["SubmitLine"],
 ];
 /// States that a job can reach without starting.
 const UNSTARTED: [&str; 4] = ["CANCELLED", "DEADLINE", "PENDING", "REVOKED"];
@@ -54,16 +52,17 @@ pub(super) fn parse(text: &str, selection: &Selection) -> Result<Workload, Whati
     let mut reader = Reader::new(selection);
     let mut has_jobs = false;
     while let Some((number, line)) = lines.next() {
-        let row = header.row(line, &mut lines, &USED);
-        let read = row.and_then(|row| match row.filter(|row| !is_step(&header, row)) {
-            Some(row) => {
-                has_jobs = true;
-                reader.add(&row)
-            }
-            None => Ok(()),
-        });
-        read.map_err(|error| WhatifError::Line { number, source: Box::new(error) })?;
+        let place = || format!("line {number}");
+        match header.row(line, &mut lines).map(|row| row.filter(|row| !is_step(&header, row))) {
+            Ok(Some(row)) => reader.add(&row, place)?,
+            Ok(None) => continue,
+            Err(error) => reader.workload.add_unreadable(|| format!("{}: {error}", place())),
+        }
+        has_jobs = true;
     }
+    let is_missing = |names: &&[&str]| names.iter().all(|name| header.position(name).is_none());
+    reader.workload.missing_columns =
+        HELPFUL.into_iter().filter(is_missing).map(|it| it[0]).collect();
     has_jobs.then_some(reader.workload).ok_or(WhatifError::NoJobRows)
 }
 
@@ -97,7 +96,12 @@ impl<'s> Reader<'s> {
         Self { selection, workload: Workload::default(), cluster: None, seen: BTreeSet::new() }
     }
 
-    pub(super) fn add(&mut self, row: &Row<'_>) -> Result<(), WhatifError> {
+    /// Adds a row's job, or notes why it is unreadable under the name `place`.
+    pub(super) fn add(
+        &mut self,
+        row: &Row<'_>,
+        place: impl Fn() -> String,
+    ) -> Result<(), WhatifError> {
         if let Some(cluster) = row.get("Cluster") {
             self.workload.names_clusters = true;
             if self.selection.cluster.as_ref().is_some_and(|own| !own.eq_ignore_ascii_case(cluster))
@@ -112,6 +116,13 @@ impl<'s> Reader<'s> {
                 });
             }
         }
+        if let Err(error) = self.add_job(row) {
+            self.workload.add_unreadable(|| format!("{}: {error}", place()));
+        }
+        Ok(())
+    }
+
+    fn add_job(&mut self, row: &Row<'_>) -> Result<(), WhatifError> {
         let submit = time_in(row, "Submit")?.ok_or(WhatifError::NoSubmit)?;
         if Some(submit) < self.selection.since {
             return Ok(());
@@ -130,21 +141,36 @@ impl<'s> Reader<'s> {
         };
         let arrived = time_in(row, "Eligible")?.unwrap_or(submit).max(submit).min(started);
         let (ran, mut spec) = (run_time(row, started, end)?, spec(row, &mut self.workload.uids)?);
-        sacct_requests::add(&mut spec, row);
-        let (cpus, job) =
-            (spec.size.cpus_min, RecordedJob { arrived, started: Some(started), ran, spec });
-        self.workload.add(job, cpus, origin(row, submit));
+        let mut record = record(row, submit);
+        let component = record.component.map_or(0, |(_, offset)| offset as usize);
+        let line = CommandLine::parse(row.get("SubmitLine").unwrap_or_default(), component);
+        record.allocated = requests::add_resources(&mut spec, row, &line)?;
+        record.throttle = line.get("array").and_then(|it| it.rsplit_once('%')?.1.parse().ok());
+        requests::add_options(&mut spec, row, &line);
+        self.workload.add(RecordedJob { arrived, started: Some(started), ran, spec }, record);
         Ok(())
     }
 }
 
-fn origin(row: &Row<'_>, submitted: Time) -> Origin {
-    let task = |id: &str| {
-        let (array, task) = id.split_once('_')?;
-        array.parse().ok().zip(task.parse().ok())
+fn record(row: &Row<'_>, submitted: Time) -> Record {
+    let pair = |separator| {
+        let (job, part) = row.get("JobID")?.split_once(separator)?;
+        job.parse().ok().zip(part.parse().ok())
     };
+    let (task, component) = (pair('_'), pair('+'));
     let id = ["JobIDRaw", "JobID"].into_iter().find_map(|column| row.get(column)?.parse().ok());
-    Origin { submitted, id, task: row.get("JobID").and_then(task) }
+    Record {
+        submitted,
+        id: id.or(component.and_then(|(first, offset): (u32, u32)| first.checked_add(offset))),
+        task,
+        component,
+        is_rebuilt: true,
+        is_reserved: row
+            .get("Reservation")
+            .or(row.get("ReservationId"))
+            .is_some_and(|it| it != "0"),
+        ..Record::default()
+    }
 }
 
 /// Older releases give a job that is cancelled while pending the same `Start` and `End`.
@@ -172,27 +198,10 @@ fn run_time(row: &Row<'_>, start: Time, end: Time) -> Result<Span, WhatifError> 
 
 fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, WhatifError> {
     let text = |column| row.get(column).map(str::to_owned);
-    let of_tres =
-        |name| row.get("ReqTRES").or(row.get("AllocTRES")).and_then(|list| tres(list, name));
     let uid = value(row, "UID", |text| text.parse::<u32>().ok())?;
     let user = text("User").or(text("UID")).unwrap_or_default();
     let next = UID_FIRST + u32::try_from(uids.len()).unwrap_or(0);
     let uid = *uids.entry(user.clone()).or_insert(uid.unwrap_or(next));
-    let mut cpus = of_tres("cpu").and_then(count);
-    for column in ["NCPUS", "AllocCPUS", "ReqCPUS"] {
-        cpus = value(row, column, count)?.filter(|cpus| *cpus > 0).or(cpus);
-    }
-    let cpus = cpus.ok_or(WhatifError::NoCpus)?.max(1);
-    let nodes =
-        value(row, "NNodes", count)?.or(of_tres("node").and_then(count)).unwrap_or(1).max(1);
-    let requested = value(row, "ReqMem", |text| memory(text, nodes))?.flatten();
-    let size = Size {
-        tasks: Some(cpus),
-        cpus_min: cpus,
-        nodes_min: nodes,
-        memory: requested.or(of_tres("mem").and_then(|text| memory(text, nodes)).flatten()),
-        ..Size::default()
-    };
     let names = row.get("Partition").unwrap_or_default().split(',').filter(|name| !name.is_empty());
     let raw_limit = value(row, "TimelimitRaw", |text| limit(text, |text| text.parse().ok()))?;
     let minutes = |text: &str| u32::try_from(duration(text)?.div_ceil(60)).ok();
@@ -205,20 +214,8 @@ fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, What
         qos: text("QOS"),
         partitions: names.map(PartitionName::from).collect(),
         time_limit: value(row, "Timelimit", |text| limit(text, minutes))?.or(raw_limit).flatten(),
-        size,
         ..JobSpec::default()
     })
-}
-
-/// Parses a time limit. The inner `None` leaves it to the partition.
-fn limit(text: &str, minutes: impl Fn(&str) -> Option<u32>) -> Option<Option<Limit>> {
-    match ["UNLIMITED", "Partition_Limit", "INVALID"]
-        .iter()
-        .any(|word| word.eq_ignore_ascii_case(text))
-    {
-        true => Some(None),
-        false => minutes(text).map(|minutes| (minutes > 0).then_some(Limit::Max(minutes))),
-    }
 }
 
 /// Parses a cell; `None` if it has no value.

@@ -1,10 +1,10 @@
 //! Parses the values in sacct's cells. Each function returns `None` for an invalid one.
 
 use flurm_base::{Span, Time, calendar};
-use flurm_model::Memory;
+use flurm_model::{Limit, Memory};
 
 /// Parses `YYYY-MM-DDTHH:MM[:SS]`, also with a space or a UTC offset, or seconds since 1970.
-pub(super) fn time(text: &str) -> Option<Time> {
+pub(in crate::cli::whatif) fn time(text: &str) -> Option<Time> {
     if (9..=10).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().ok().map(Time::from_secs);
     }
@@ -34,17 +34,30 @@ pub(super) fn count(text: &str) -> Option<u32> {
     u32::try_from(amount.round() as u64).ok()
 }
 
+/// Parses an amount of memory into MB, ignoring the `c` or `n` that older releases put after `ReqMem`.
+pub(super) fn megabytes(text: &str) -> Option<u64> {
+    let bytes = scaled(text.trim_end_matches(['c', 'n', '?']), "KMGTP", 2)?;
+    Some((bytes / 1_048_576.0).ceil() as u64)
+}
+
 /// Parses `ReqMem`: per job (`4G`), or in older releases per node (`4000Mn`) or CPU (`1Gc`). The
 /// inner `None` means that the job asked for none.
 pub(super) fn memory(text: &str, nodes: u32) -> Option<Option<Memory>> {
-    let amount = text.trim_end_matches(['c', 'n', '?']);
-    let megabytes = scaled(amount, "KMGTP", 2)? / 1_048_576.0;
-    let megabytes = megabytes.ceil() as u64;
+    let megabytes = megabytes(text)?;
     Some((megabytes > 0).then(|| match text.chars().last() {
         Some('c') => Memory::PerCpu(megabytes),
         Some('n') => Memory::PerNode(megabytes),
         _ => Memory::PerNode(megabytes.div_ceil(u64::from(nodes))),
     }))
+}
+
+/// Parses a time limit. The inner `None` leaves it to the partition.
+pub(super) fn limit(text: &str, minutes: impl Fn(&str) -> Option<u32>) -> Option<Option<Limit>> {
+    match text.to_lowercase().as_str() {
+        "unlimited" => Some(Some(Limit::Unlimited)),
+        "partition_limit" | "invalid" => Some(None),
+        _ => minutes(text).map(|minutes| (minutes > 0).then_some(Limit::Max(minutes))),
+    }
 }
 
 /// Parses a number whose optional suffix among `units` is a power of 1024, from the first on. A
@@ -57,6 +70,11 @@ fn scaled(text: &str, units: &str, plain: usize) -> Option<f64> {
     };
     let amount = digits.parse::<f64>().ok().filter(|amount| (0.0..1e12).contains(amount))?;
     Some(amount * 1_024_f64.powi(power as i32))
+}
+
+/// Parses the count of a GRES or license, which may be as large as an amount of memory.
+pub(super) fn units(text: &str) -> Option<u64> {
+    scaled(text, "KMGTP", 0).map(|amount| amount.round() as u64)
 }
 
 /// Returns one amount of a TRES list such as `cpu=4,mem=8G`.

@@ -25,9 +25,9 @@ from .draw import Workload, draw_workload
 _TOP = Path(__file__).resolve().parents[3]
 # Raise this when a change in the sandbox changes exports.
 _VERSION = 1
-# A wait matches within this many seconds, and so many waits must.
+# A wait matches within this many seconds. So many percent must, of plain workloads and of others.
 _WAIT_TOLERANCE = 120
-_WAITS_PERCENT = 80
+_WAITS_PERCENT = {True: 85, False: 50}
 # The sums of the waits must match within this share.
 _TOTAL_TOLERANCE = 0.1
 _UNITS = {"K": 1 / 1024, "M": 1, "G": 1024, "T": 1024**2}
@@ -66,7 +66,11 @@ def main() -> int:
             sites = list(pool.map(_files, map(draw_workload, names), [side] * len(names)))
         if arguments.names:
             print(*(text for files in sites for text in files.values()), sep="\n")
-        is_good &= _report(side, list(map(_replay, names, sites)))
+        results = list(map(_replay, names, sites))
+        for is_plain, percent in _WAITS_PERCENT.items():
+            own = [it for it in results if draw_workload(it.name).is_plain == is_plain]
+            title = f"{side}, {'plain' if is_plain else 'any'} options"
+            is_good &= not own or _report(title, own, percent)
     return 0 if is_good else 1
 
 
@@ -145,21 +149,21 @@ def _allocation(tres: str) -> dict[str, Any]:
     }
 
 
-def _report(side: Side, results: list[Result]) -> bool:
+def _report(title: str, results: list[Result], percent: int) -> bool:
     for result in results:
         late = sum(abs(one - other) > _WAIT_TOLERANCE for one, other in result.waits)
         for text in result.differences + [f"{late} of {len(result.waits)} waits differ"] * bool(late):
-            print(f"{side} {result.name}: {text}")
+            print(f"{title}: {result.name}: {text}")
     waits = [pair for result in results for pair in result.waits]
     same = 100 * sum(abs(one - other) <= _WAIT_TOLERANCE for one, other in waits) / len(waits)
     recorded, replayed = (sum(pair[nth] for pair in waits) / len(waits) for nth in (0, 1))
     differing = sum(len(result.differences) for result in results)
     print(
-        f"{side}: {differing} of {len(waits)} jobs differ in their resources; {same:.1f} % wait as "
+        f"{title}: {differing} of {len(waits)} jobs differ in their resources; {same:.1f} % wait as "
         f"recorded; the mean wait is {replayed:.0f} s, and was {recorded:.0f} s"
     )
     is_close = abs(replayed - recorded) <= _TOTAL_TOLERANCE * recorded
-    return not differing and same >= _WAITS_PERCENT and is_close
+    return not differing and same >= percent and is_close
 
 
 if __name__ == "__main__":

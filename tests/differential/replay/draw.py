@@ -32,33 +32,53 @@ class Workload:
     name: str
     cluster: Cluster
     submissions: tuple[Submission, ...]
+    is_plain: bool
+    """Whether its nodes are equal, and its jobs use common options. Those with odd numbers do."""
 
 
 def draw_workload(name: str) -> Workload:
     dice = Dice(f"replay {name}")
-    cluster, at, submissions = _cluster(dice), 1, []
+    is_plain = int(name.partition("/")[2]) % 2 == 1
+    cluster, at, submissions = _cluster(dice, is_plain), 1, []
     for number in range(1, _SUBMISSIONS + 1):
-        submissions.append(_submission(dice, cluster, at, number))
+        submissions.append(_submission(dice, _request(dice, cluster, is_plain), at, number))
         at += dice.pick((0, 2, 2, 2, 4))
-    return Workload(name, cluster, tuple(submissions))
+    return Workload(name, cluster, tuple(submissions), is_plain)
 
 
-def _cluster(dice: Dice) -> Cluster:
+def _cluster(dice: Dice, is_plain: bool) -> Cluster:
     cluster = draw_cluster(dice)
+    if is_plain:
+        cluster = replace(cluster, nodes=cluster.nodes[:1] * len(cluster.nodes))
     settings = [line for line in cluster.settings if not line.startswith("TaskPlugin")]
     types = {kind for node in cluster.nodes for kind in node.gpus}
     tracked = [f"gres/gpu:{kind}" for kind in sorted(types) if kind and dice.percent(70)]
     tracked += ["gres/gpu"] * bool(types) + ["gres/shard"] * bool(cluster.nodes[0].shards_per_gpu)
-    settings += [f"AccountingStorageTRES={','.join(tracked)}"] * bool(tracked)
+    settings.append(f"AccountingStorageTRES={','.join([*tracked, 'license/tool'])}")
     settings += ["SchedulerParameters=requeue_delay=59", "Licenses=tool:2"]
     settings += dice.some({"PriorityType=priority/basic": 40, "PriorityWeightAge=100000": 50})
     return replace(cluster, settings=tuple(settings), blockers=())
 
 
-def _submission(dice: Dice, cluster: Cluster, at: int, number: int) -> Submission:
+def _request(dice: Dice, cluster: Cluster, is_plain: bool) -> list[str]:
+    licenses = dice.some({"--licenses=tool": 8})
+    if not is_plain:
+        options = draw_job(dice, cluster).options
+        return [it for it in options if not it.startswith(("--cpu-bind", "--exact"))] + licenses
+    node = dice.pick(cluster.nodes)
+    nodes = min(dice.pick((1, 1, 2, 3)), len(cluster.nodes))
+    chances = {
+        f"--mem={node.memory_mb // dice.pick((2, 4, 8))}": 50,
+        f"--gres=gpu:{dice.count(len(node.gpus))}": 50 if node.gpus else 0,
+        "--exclusive": 20,
+        "--partition=limited": 20,
+    }
+    shape = [f"--nodes={nodes}", "--ntasks-per-node=1", f"--cpus-per-task={dice.count(node.cpus)}"]
+    return shape + dice.some(chances) + licenses
+
+
+def _submission(dice: Dice, request: list[str], at: int, number: int) -> Submission:
     runs_for = dice.pick((4, 6, 10, 16))
-    request = [it for it in draw_job(dice, cluster).options if not it.startswith("--cpu-bind")]
-    request = [it for it in request if it != "--exact"] + dice.some({"--licenses=tool": 8})
     options = [f"--time={runs_for + dice.pick((3, 9, 41))}", f"--job-name={dice.pick(_NAMES)}"]
     kind = dice.weighted({"plain": 12, "array": 2, "hetjob": 2, "requeue": 2, "dependent": 4})
     directives = request if kind != "hetjob" and dice.percent(60) else []

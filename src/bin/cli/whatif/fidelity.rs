@@ -36,7 +36,7 @@ pub(super) struct Fidelity {
     unreadable_rows: usize,
     unreadable: Vec<String>,
     missing_columns: Vec<&'static str>,
-    untracked_gres: Vec<String>,
+    untracked_tres: Vec<String>,
     warnings: Vec<String>,
 }
 
@@ -66,7 +66,7 @@ impl Fidelity {
             unreadable_rows: workload.unreadable.0,
             unreadable: workload.unreadable.1.clone(),
             missing_columns: workload.missing_columns.clone(),
-            untracked_gres: site.untracked_gres().into_iter().filter(|_| is_rebuilt).collect(),
+            untracked_tres: site.untracked_tres().into_iter().filter(|_| is_rebuilt).collect(),
             ..Self::default()
         };
         for (at, served) in
@@ -97,7 +97,7 @@ impl Fidelity {
         let is_many = |count: usize| count as f64 > SHARE_MAX * self.jobs as f64;
         let (missing, other) = (self.jobs - self.ran, self.with_resources - self.same_resources);
         let means = (self.recorded_wait_mean_s, self.replayed_wait_mean_s);
-        let untracked = self.untracked_gres.join(",");
+        let untracked = self.untracked_tres.join(",");
         let all = [
             (
                 is_many(self.unreadable_rows),
@@ -138,7 +138,7 @@ impl Fidelity {
         if self.with_resources > 0 {
             let (same, all) = (self.same_resources, self.with_resources);
             lines.push(format!(
-                "  {same} of {all} get their recorded nodes' count, CPUs, memory and GRES"
+                "  {same} of {all} get their recorded number of nodes, CPUs, memory and GRES"
             ));
         }
         if self.with_wait > 0 {

@@ -89,8 +89,7 @@ pub fn run(record: &Path, confs: &[PathBuf]) -> Result<String, String> {
 impl Options {
     pub(super) fn run(&self) -> Result<String, WhatifError> {
         let workload = self.load().map_err(|error| error.in_file(&self.record))?;
-        let read = |path: &PathBuf| Site::read(path).map_err(|error| error.in_file(path));
-        let sites: Vec<Site> = self.confs.iter().map(read).collect::<Result<_, _>>()?;
+        let sites = Site::read_all(&self.confs)?;
         let mut report = if self.tune {
             tune::run(&workload, &sites)?
         } else {
@@ -103,6 +102,8 @@ impl Options {
             Report::new(&workload, columns, 0, fidelity.unwrap_or_default())
         };
         report.notes.extend(sites.iter().filter_map(Site::caveat));
+        let others = sites.iter().skip(1).filter(|_| workload.has_allocations());
+        report.notes.extend(others.filter_map(|site| site.memory_caveat(&sites[0])));
         if let Some(path) = &self.html {
             let written = std::fs::write(path, html::page(&report));
             written.map_err(|error| WhatifError::Io(error).in_file(path))?;

@@ -1,19 +1,21 @@
 //! Replays a workload under one slurm.conf.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use flurm_base::Time;
 use flurm_conf::Conf;
 use flurm_conf::associations::{self, Associations};
-use flurm_model::{AssociationSource, Cluster, Config, GresPart, JobSpec};
+use flurm_model::{AssociationSource, Cluster, Config, GresPart, Memory, NodeName};
 use flurm_sched::{
     CompletedJob, QueueMetrics, RecordedJob, Replay, ReplayOutcome, ReplayStep, measure,
 };
 
 use super::error::WhatifError;
-use super::fit;
+use super::fit::Hardware;
 use super::progress::Progress;
 use super::workload::{Resources, Workload};
 use crate::conf_files::{self, InvalidConf};
@@ -25,6 +27,8 @@ pub(super) struct Site {
     path: PathBuf,
     pub(super) conf: Conf,
     associations: Option<Associations>,
+    /// The nodes of the configuration under which the jobs ran.
+    current_nodes: Arc<BTreeSet<NodeName>>,
 }
 
 /// The outcomes of the jobs under one configuration.
@@ -70,15 +74,25 @@ fn completed(job: &RecordedJob, arrived: Time, started: Time, cpus: u32) -> Comp
 }
 
 impl Site {
+    /// Reads several configurations, the current one first.
+    pub(super) fn read_all(paths: &[PathBuf]) -> Result<Vec<Self>, WhatifError> {
+        let read = |path: &PathBuf| Self::read(path).map_err(|error| error.in_file(path));
+        let mut sites: Vec<Self> = paths.iter().map(read).collect::<Result<_, _>>()?;
+        let nodes = sites.iter().take(1).flat_map(|site| site.config(&BTreeMap::new()).nodes);
+        let nodes = Arc::new(BTreeSet::from_iter(nodes.map(|node| node.name)));
+        sites.iter_mut().for_each(|site| site.current_nodes = Arc::clone(&nodes));
+        Ok(sites)
+    }
+
     /// Reads slurm.conf, and the associations.conf beside it.
-    pub(super) fn read(path: &Path) -> Result<Self, WhatifError> {
+    fn read(path: &Path) -> Result<Self, WhatifError> {
         let conf = conf_files::slurm_conf(path).map_err(InvalidConf::from)?;
         let file = Some(path.with_file_name("associations.conf")).filter(|file| file.exists());
         let parsed =
             file.map(|file| associations::parse(&conf_files::load, &file.to_string_lossy()));
         let associations = parsed.transpose().map_err(InvalidConf::from)?.map(|it| it.associations);
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(Self { name, path: path.to_owned(), conf, associations })
+        Ok(Self { name, path: path.to_owned(), conf, associations, current_nodes: Arc::default() })
     }
 
     pub(super) fn named(self, name: String) -> Self {
@@ -98,12 +112,31 @@ impl Site {
         })
     }
 
-    /// The GRES of its nodes that accounting does not track.
-    pub(super) fn untracked_gres(&self) -> BTreeSet<String> {
+    /// Says so if it has other defaults or limits of memory than `current`, which do not apply to allocations.
+    pub(super) fn memory_caveat(&self, current: &Self) -> Option<String> {
+        let settings = |site: &Self| -> BTreeSet<[Option<Memory>; 2]> {
+            let Config { settings, partitions, .. } = site.config(&BTreeMap::new());
+            let own = partitions.iter().map(|it| [it.memory_default, it.memory_max]);
+            own.chain([[settings.memory_default, settings.memory_max]])
+                .filter(|it| *it != [None; 2])
+                .collect()
+        };
+        (settings(self) != settings(current)).then(|| {
+            format!(
+                "{}: DefMemPer and MaxMemPer are ignored, because jobs get their recorded memory",
+                self.name
+            )
+        })
+    }
+
+    /// The GRES and licenses that accounting does not track.
+    pub(super) fn untracked_tres(&self) -> BTreeSet<String> {
         let config = self.config(&BTreeMap::new());
         let parts =
             config.nodes.iter().flat_map(|node| GresPart::of_node(node.gres.as_deref(), None));
-        let names = BTreeSet::from_iter(parts.map(|part| format!("gres/{}", part.name)));
+        let licenses = config.settings.licenses.iter().map(|(name, _)| format!("license/{name}"));
+        let names =
+            BTreeSet::from_iter(parts.map(|part| format!("gres/{}", part.name)).chain(licenses));
         names.into_iter().filter(|name| !config.settings.accounting.tres.contains(name)).collect()
     }
 
@@ -130,11 +163,18 @@ impl Site {
         count: usize,
         progress: &Progress,
     ) -> Result<Column, WhatifError> {
-        let config = self.config(&workload.uids);
+        let mut config = self.config(&workload.uids);
+        if workload.has_allocations() {
+            // The allocations are the result of these limits.
+            config.settings.memory_max = None;
+            config.partitions.iter_mut().for_each(|partition| partition.memory_max = None);
+        }
         let policy =
             |cluster: &Cluster, now| flurm_ctld::scheduling_policy(&self.conf, cluster, now);
-        let prepare = |cluster: &Cluster, at: usize, spec: &mut JobSpec| {
-            fit::prepare(cluster, &workload.records[at], spec);
+        let hardware = OnceCell::new();
+        let prepare = |cluster: &Cluster, at: usize, spec| {
+            let hardware = hardware.get_or_init(|| Hardware::of(cluster, &self.current_nodes));
+            hardware.fit(cluster, &workload.records[at], spec)
         };
         let submitted = Vec::from_iter(workload.records.iter().map(|record| record.submitted));
         let mut replay = Replay::new(&config, &workload.jobs[..count]);
@@ -144,10 +184,11 @@ impl Site {
         let (mut allocated, mut done) = (vec![Resources::default(); count], 0);
         let tracked = &config.settings.accounting.tres;
         let replayed = replay.run(&mut |step: &ReplayStep<'_>| {
+            step.started.iter().for_each(|(at, _)| allocated[*at] = Resources::default());
             for (at, job) in
                 step.started.iter().filter_map(|(at, id)| Some((*at, step.cluster.job(*id)?)))
             {
-                allocated[at] = Resources::held_by(job);
+                allocated[at] += Resources::held_by(job);
                 let recorded = &workload.records[at].allocated.gres;
                 let is_known = |name: &String| {
                     tracked.contains(name) || recorded.iter().any(|it| it.contains_key(name))

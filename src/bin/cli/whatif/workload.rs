@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
+use std::ops::AddAssign;
 
 use flurm_base::{Span, Time};
 use flurm_model::{Amounts, Dependencies, Dependency, DependencyKind, DependencyTasks, Job};
@@ -51,9 +52,11 @@ pub(super) struct Record {
     pub(super) throttle: Option<usize>,
     /// The ID of its hetjob, and its offset.
     pub(super) component: Option<(u32, u32)>,
-    /// Its place in the order of first submissions.
+    /// Its place in the order of submissions. A requeue counts as one.
     pub(super) rank: u32,
     pub(super) allocated: Resources,
+    /// The hostlist of its nodes; empty if it is unknown.
+    pub(super) nodes: String,
     /// Whether its request was rebuilt from accounting.
     pub(super) is_rebuilt: bool,
     /// Whether it ran in a reservation.
@@ -76,6 +79,22 @@ impl Resources {
         others.retain(|name, _| name.starts_with("gres/"));
         let memory_mb = Some(memory_mb).filter(|mb| *mb > 0);
         Self { nodes: Some(nodes), cpus: Some(cpus), memory_mb, gres: Some(others) }
+    }
+}
+
+impl AddAssign for Resources {
+    fn add_assign(&mut self, other: Self) {
+        let sum = |one: Option<u64>, other: Option<u64>| {
+            one.into_iter().chain(other).reduce(u64::saturating_add)
+        };
+        (self.nodes, self.cpus) = (sum(self.nodes, other.nodes), sum(self.cpus, other.cpus));
+        self.memory_mb = sum(self.memory_mb, other.memory_mb);
+        let own = self.gres.get_or_insert_default();
+        other
+            .gres
+            .into_iter()
+            .flatten()
+            .for_each(|(name, count)| *own.entry(name).or_default() += count);
     }
 }
 
@@ -162,6 +181,11 @@ impl Workload {
         self.unreadable.1.extend((self.unreadable.0 <= NAMED_MAX).then(cause));
     }
 
+    /// Whether the requests were rebuilt from the jobs' allocations.
+    pub(super) fn has_allocations(&self) -> bool {
+        self.records.iter().any(|it| it.is_rebuilt && it.allocated.gres.is_some())
+    }
+
     /// The CPUs of the job with this index in the record.
     pub(super) fn cpus(&self, at: usize) -> u32 {
         let allocated = self.records[at].allocated.cpus.and_then(|cpus| u32::try_from(cpus).ok());
@@ -173,10 +197,7 @@ impl Workload {
         let all = self.jobs.drain(..).zip(self.records.drain(..));
         let mut all = Vec::from_iter(all.filter(|(_, record)| Some(record.submitted) >= since));
         all.sort_by_key(|(_, it)| (it.submitted, it.submission(), it.task, it.component));
-        let mut ranks = BTreeMap::new();
-        for (rank, (_, record)) in (0..).zip(&mut all) {
-            record.rank = record.submission().map_or(rank, |id| *ranks.entry(id).or_insert(rank));
-        }
+        (0..).zip(&mut all).for_each(|(rank, (_, record))| record.rank = rank);
         all.sort_by_key(|(job, _)| job.arrived);
         (self.jobs, self.records) = all.into_iter().unzip();
         // A job starts after those that it waited for, whatever `Eligible` says.

@@ -87,7 +87,7 @@ impl<'c> Loads<'c> {
     }
 
     /// Schedules the jobs with these lengths. Returns the job's start, at least `delay` after the first
-    /// that the pool allows, and the time that the running jobs have left in all.
+    /// that the pool allows, and the mean time that the running jobs have left.
     pub(super) fn start(
         &self,
         (holes, now): (&[Hole], Time),
@@ -96,7 +96,7 @@ impl<'c> Loads<'c> {
     ) -> Option<(u64, f64)> {
         let ends =
             Vec::from_iter(self.all[..self.running].iter().map(|it| (length(it), it.resources)));
-        let left = ends.iter().map(|(end, _)| *end as f64).sum();
+        let left = ends.iter().map(|(end, _)| *end as f64).sum::<f64>() / ends.len().max(1) as f64;
         let mut times = Vec::from_iter(ends.iter().map(|(end, _)| Some((0, *end))));
         let (mut schedule, own, mut last) =
             (Schedule::new(self.capacity, ends), &self.all[self.own], 0);

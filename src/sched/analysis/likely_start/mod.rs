@@ -18,6 +18,7 @@ mod tests;
 use flurm_base::{JobId, Rng, Span, Time};
 use flurm_model::Cluster;
 
+use self::load::seconds_until;
 use self::loads::Loads;
 use self::pool::Pool;
 use crate::pass::queue::{Entry, queue};
@@ -26,10 +27,8 @@ use crate::{Policy, Snapshot};
 
 /// The number of schedules.
 const SAMPLES: usize = 20;
-/// The bound is the wait with this index, plus the geometric mean of that and [`MARGIN_S`]. The margin
-/// covers later jobs and unusual run times, which weigh most in a short wait.
-const BASIS: usize = 13;
-const MARGIN_S: f64 = 4_900.0;
+/// The factor on the typical wait in the bound.
+const MARGIN: f64 = 1.35;
 /// The bound is at most this multiple of the wait that the time limits give.
 const EXCESS_MAX: f64 = 1.25;
 /// A longer queue is not copied.
@@ -76,10 +75,11 @@ fn of_entry(
     let (by_limits, limits_left) = loads.start((&holes, now), &mut |load| load.limit, |_| 0)?;
     let unexplained = planned.map_or(0, |at| at.since(now).as_secs().saturating_sub(by_limits));
     let pace = |left: f64| if limits_left > 0.0 { left / limits_left } else { 1.0 };
-    let (mut rng, mut waits) = (Rng::from_seed(job.id.0.into()), [0; SAMPLES]);
+    let (mut rng, mut waits, mut mean_left) = (Rng::from_seed(job.id.0.into()), [0; SAMPLES], 0.0);
     for wait in &mut waits {
         let delay = |left| (unexplained as f64 * pace(left)).ceil() as u64;
-        *wait = loads.start((&holes, now), &mut |load| load.draw(&mut rng), delay)?.0;
+        let (start, left) = loads.start((&holes, now), &mut |load| load.draw(&mut rng), delay)?;
+        (*wait, mean_left) = (start, mean_left + left / SAMPLES as f64);
     }
     waits.sort_unstable();
     let policy = Policy::default();
@@ -89,14 +89,26 @@ fn of_entry(
         let at = now + Span::secs(wait);
         [at].into_iter().chain(reservations::openings(&holes, at)).find(fits)
     };
-    let (likely, basis) = (allowed(waits[SAMPLES / 2])?, allowed(waits[BASIS])?);
-    let longest = waits[SAMPLES - 1].max(by_limits + unexplained);
-    let [queued, longest] =
-        [waits[BASIS], longest].map(|it| it.saturating_sub(loads.begin()) as f64);
-    let margin = (queued * MARGIN_S).sqrt().min(longest * EXCESS_MAX - queued);
-    let latest = Some(basis + Span::secs(margin.ceil() as u64)).filter(fits).unwrap_or(basis);
+    let (likely, ninth) = (allowed(waits[SAMPLES / 2])?, allowed(waits[SAMPLES * 9 / 10])?);
+    // The wait for a begin time or for the end of a reservation is certain.
+    let follows_hole = holes.iter().any(|hole| seconds_until(hole.end, now) == waits[0]);
+    let certain = if follows_hole { waits[0] } else { loads.begin() };
+    let queued = waits.map(|wait| wait.saturating_sub(certain));
+    let by_limits = (by_limits + unexplained).saturating_sub(certain);
+    let bound = now + Span::secs(certain + bound(&queued, by_limits, mean_left));
     // A job that misses its gap waits for a whole reservation, which no margin covers.
-    let ninth = allowed(waits[SAMPLES * 9 / 10])?;
-    let may_miss = holes.iter().any(|hole| (basis..=ninth).contains(&hole.end));
-    Some(LikelyStart { likely, latest: if may_miss { latest.max(ninth) } else { latest } })
+    let is_safe = |at: &Time| !holes.iter().any(|hole| *at < hole.end && hole.end <= ninth);
+    Some(LikelyStart {
+        likely,
+        latest: Some(bound).filter(is_safe).filter(fits).unwrap_or(ninth).max(likely),
+    })
+}
+
+/// The bound for sorted waits. It adds a margin for later jobs and unusual run times, which weigh most
+/// in a wait that is short beside `mean_left`, the time that a running job has left.
+fn bound(waits: &[u64; SAMPLES], by_limits: u64, mean_left: f64) -> u64 {
+    let middle = &waits[SAMPLES / 4..SAMPLES * 3 / 4];
+    let typical = middle.iter().sum::<u64>() as f64 / middle.len() as f64;
+    let most = EXCESS_MAX * waits[SAMPLES - 1].max(by_limits) as f64;
+    most.min(MARGIN * typical + (typical * mean_left).sqrt() / 2.0).ceil() as u64
 }

@@ -14,7 +14,7 @@ use crate::{ForecastAudit, Replay, Snapshot, plan};
 
 #[test]
 fn steady_history_gives_the_true_start_and_no_history_stays_within_the_limits() {
-    for (history, likely, latest) in [(30, 200..=200, 220..=1_500), (0, 300..=900, 700..=1_500)] {
+    for (history, likely, latest) in [(30, 200..=200, 220..=600), (0, 300..=900, 700..=1_500)] {
         let mut jobs = Vec::from_iter((0..history).map(|nth| job(nth * 200, 4, 100)));
         jobs.extend([0; 3].map(|_| job(10_000, 4, 100)));
         let mut found = None;
@@ -146,7 +146,7 @@ fn a_job_starts_before_a_reservation_only_if_its_time_limit_fits() {
     }
     let mut site = Site::new(8, "");
     site.reserve("course", "alice", [3_000, 7_200], 0);
-    let job = site.submit(8, |spec, _| spec.requests.reserve(Some("course".into())));
+    let job = site.submit(8, |spec, _| spec.requests.reserve(Some("course")));
     assert_eq!(site.forecast(job), Some([3_000; 2]));
 }
 

@@ -74,8 +74,9 @@ pub struct Replay<'r> {
     pub hetjobs: &'r BTreeMap<usize, Vec<usize>>,
     /// When each job was submitted, which orders jobs of equal priority. Its arrival if it is missing.
     pub submitted: &'r [Time],
-    /// Adapts the request of the job with an index to the cluster.
-    pub prepare: &'r dyn Fn(&Cluster, usize, &mut JobSpec),
+    /// Adapts the request of the job with an index to the cluster. Several requests start together,
+    /// on different nodes.
+    pub prepare: &'r dyn Fn(&Cluster, usize, JobSpec) -> Vec<JobSpec>,
 }
 
 /// The state of a replay after the scheduling passes of one instant.
@@ -117,7 +118,7 @@ impl<'r> Replay<'r> {
             cleanup: Span(0),
             hetjobs: &SINGLE,
             submitted: &[],
-            prepare: &|_, _, _| {},
+            prepare: &|_, _, spec| vec![spec],
         }
     }
 

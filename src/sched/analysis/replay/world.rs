@@ -93,10 +93,9 @@ impl<'r> World<'r> {
     /// Submits the job with index `first`, or all components of its hetjob. Returns their indexes and IDs.
     pub(crate) fn submit(&mut self, first: usize) -> Vec<(usize, JobId)> {
         let others = self.replay.hetjobs.get(&first).into_iter().flatten().copied();
-        let all = Vec::from_iter(
-            [first].into_iter().chain(others).filter(|at| *at < self.outcomes.len()),
-        );
-        let mut specs = Vec::from_iter(all.iter().map(|at| self.request(*at)));
+        let own = [first].into_iter().chain(others).filter(|at| *at < self.outcomes.len());
+        let requests = own.flat_map(|at| self.requests(at).into_iter().map(move |spec| (at, spec)));
+        let (all, mut specs): (Vec<usize>, Vec<JobSpec>) = requests.unzip();
         let at = self.replay.submitted.get(first).map_or(self.now, |at| self.now.min(*at));
         specs.iter_mut().for_each(|spec| spec.begin = (at < self.now).then_some(self.now));
         specs[0].batch = Some(Arc::clone(&self.script));
@@ -122,16 +121,15 @@ impl<'r> World<'r> {
         Vec::new()
     }
 
-    /// The request of a job that is already eligible.
-    fn request(&self, at: usize) -> JobSpec {
+    /// The requests of a job that is already eligible.
+    fn requests(&self, at: usize) -> Vec<JobSpec> {
         let mut spec = self.replay.jobs[at].spec.clone();
         (spec.deadline, spec.array, spec.mail, spec.batch) = Default::default();
         if spec.requests.dependency.is_some() || spec.requests.reservation.is_some() {
             spec.requests.dependency = None;
             spec.requests.reserve(None);
         }
-        (self.replay.prepare)(&self.cluster, at, &mut spec);
-        spec
+        (self.replay.prepare)(&self.cluster, at, spec)
     }
 
     /// Runs passes until one is complete and preempts nothing.
@@ -172,7 +170,11 @@ impl<'r> World<'r> {
         self.running
             .insert((job.time_limit_end().map_or(end, |limit| limit.min(end)), id), attempt);
         let cpus = job.allocation.as_ref().map_or(0, |allocation| allocation.cpus());
-        self.outcomes[at] = Some(ReplayOutcome::Started(self.now, cpus));
+        let others = match self.outcomes[at] {
+            Some(ReplayOutcome::Started(start, cpus)) if start == self.now => cpus,
+            _ => 0,
+        };
+        self.outcomes[at] = Some(ReplayOutcome::Started(self.now, others + cpus));
         self.milestones.push((at, Milestone::Start));
         self.started.push((at, id));
     }

@@ -17,7 +17,7 @@ const SHORT: [(char, &str); 11] = [
 /// Short options of sbatch, salloc and srun whose value is never the next word.
 const SHORT_FLAGS: &str = "EHIKOQVXZhklsuv";
 /// The same for long ones.
-const LONG_FLAGS: &str = "bell consolidate-segments contiguous disable-status exact exclusive export-none \
+const LONG_FLAGS: &str = "bell consolidate-segments contiguous disable-status exact export-none \
     external-launcher get-user-env hold ignore-pbs immediate kill-command kill-on-bad-exit label \
     multi-prog nice no-bell no-kill no-requeue no-shell oom-kill-step overcommit overlap oversubscribe \
     parsable preserve-env propagate pty quiet quit-on-interrupt reboot requeue spread-job \
@@ -39,7 +39,12 @@ impl<'l> CommandLine<'l> {
                 (Some(long), _) => {
                     let (name, value) =
                         long.split_once('=').map_or((long, None), |it| (it.0, Some(it.1)));
-                    (name, value, LONG_FLAGS.split(' ').any(|flag| flag == name))
+                    (
+                        name,
+                        value,
+                        name.starts_with("exclus")
+                            || LONG_FLAGS.split(' ').any(|flag| flag == name),
+                    )
                 }
                 (None, Some(short)) if !is_in_text => {
                     let Some(letter) = short.chars().next() else { break };

@@ -25,7 +25,7 @@ const UID_FIRST: u32 = 100_000;
 /// Columns that give the CPUs, in order of preference.
 const CPUS: [&str; 5] = ["ReqCPUS", "AllocCPUS", "NCPUS", "ReqTRES", "AllocTRES"];
 /// Columns that make a replay more faithful, each with those that can stand in for it.
-const HELPFUL: [&[&str]; 12] = [
+const HELPFUL: [&[&str]; 13] = [
     &["JobID"],
     &["User", "UID"],
     &["Account"],
@@ -37,6 +37,7 @@ const HELPFUL: [&[&str]; 12] = [
     &["Constraints"],
     &["ReqTRES"],
     &["AllocTRES"],
+    &["NodeList"],
     &["SubmitLine"],
 ];
 /// States that a job can reach without starting.
@@ -164,6 +165,7 @@ fn record(row: &Row<'_>, submitted: Time) -> Record {
         id: id.or(component.and_then(|(first, offset): (u32, u32)| first.checked_add(offset))),
         task,
         component,
+        nodes: row.get("NodeList").unwrap_or_default().to_owned(),
         is_rebuilt: true,
         is_reserved: row
             .get("Reservation")

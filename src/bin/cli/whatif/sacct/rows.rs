@@ -94,18 +94,23 @@ impl Header {
     pub(super) fn row<'t>(
         &self,
         line: &str,
-        rest: &mut Peekable<impl Iterator<Item = (usize, &'t str)>>,
+        rest: &mut Peekable<impl Iterator<Item = (usize, &'t str)> + Clone>,
     ) -> Result<Option<Row<'_>>, WhatifError> {
         let (mut cells, width) = (self.split(line), self.syntaxes.len());
         if self.is_noise(line, &cells) {
             return Ok(None);
         }
-        for _ in 0..CELL_LINES_MAX {
-            let is_open =
-                cells.len() != self.names.len() && readings::is_cut_in_text(&self.syntaxes, &cells);
-            let is_rest = |(_, next): &(usize, &str)| is_open && !self.is_whole_row(next);
-            let Some((_, next)) = rest.next_if(is_rest) else { break };
-            self.append(&mut cells, next);
+        let (mut joined, mut after) = (cells.clone(), rest.clone());
+        for _ in 0..if cells.len() == self.names.len() { 0 } else { CELL_LINES_MAX } {
+            let is_open = readings::is_cut_in_text(&self.syntaxes, &joined);
+            let is_rest =
+                |(_, next): &(usize, &str)| is_open && !self.is_whole_row(self.split(next));
+            let Some((_, next)) = after.next_if(is_rest) else { break };
+            self.append(&mut joined, next);
+            if self.is_whole_row(joined.clone()) {
+                (cells, *rest) = (joined, after);
+                break;
+            }
         }
         while self.syntaxes[width - 1].is_text()
             && let Some((_, next)) = rest.next_if(|(_, next)| !self.begins_row(next))
@@ -149,8 +154,7 @@ impl Header {
         cells.extend(more);
     }
 
-    fn is_whole_row(&self, line: &str) -> bool {
-        let mut cells = self.split(line);
+    fn is_whole_row(&self, mut cells: Vec<String>) -> bool {
         self.trim(&mut cells);
         readings::exists(&self.syntaxes, &cells)
     }

@@ -428,6 +428,34 @@ fn whatif_reports_groups_and_writes_names_as_text() {
 }
 
 #[test]
+fn whatif_replays_allocations_and_reports_its_fidelity() {
+    let lines = "NodeName=n2 NodeAddr=127.0.0.1 CPUs=4\nPartitionName=four Nodes=n2\n\
+        SelectTypeParameters=CR_CPU\n";
+    let site = Site::new("fidelity", 1, lines);
+    let record = site.0.join("past");
+    // The first job has `#SBATCH --exclusive`, so the second one waits for it.
+    let fidelity = |second_start: u64| {
+        let rows = format!(
+            "JobID|Partition|Submit|Start|End|ReqCPUS|AllocTRES|SubmitLine\n\
+             1|four|1800000000|1800000000|1800001000|1|cpu=4,node=1|sbatch a.sh\n\
+             2|four|1800000010|{second_start}|{}|1|cpu=1,node=1|sbatch --wrap a|b\n",
+            second_start + 60
+        );
+        std::fs::write(&record, rows).unwrap();
+        let (code, out, err) =
+            run(FLURM, &["whatif", "--json", record.to_str().unwrap()], Some(&site.conf()));
+        assert_eq!(code, Some(0), "{err}");
+        serde_json::from_str::<serde_json::Value>(&out).unwrap()["fidelity"].take()
+    };
+    let found = fidelity(1_800_001_000);
+    assert!(found["same_resources"] == 2 && found["same_wait"] == 2, "{found}");
+    assert_eq!(found["trusted"], true, "{found}");
+    assert!(found["missing_columns"].to_string().contains("Timelimit"), "{found}");
+    let found = fidelity(1_800_009_000);
+    assert_eq!(found["warnings"][0], "the mean wait differs by more than a quarter", "{found}");
+}
+
+#[test]
 fn whatif_tune_recommends_what_the_later_jobs_confirm() {
     let lines = "NodeName=n2 NodeAddr=127.0.0.1 CPUs=2\nPartitionName=two Nodes=n2\n\
         SchedulerParameters=enable_user_top\nSelectTypeParameters=CR_CPU\n";

@@ -117,8 +117,8 @@ def _replay(name: str, files: Files) -> Result:
             result.differences.append(f"{row['JobID']} does not run: {report['notes']}")
             continue
         # Slurm's `Eligible` ignores some dependencies, so both waits begin where the reader says.
-        waits = (_seconds(row["Start"]) - recorded["eligible"], replayed["start"] - replayed["eligible"])
-        result.waits.append(waits)
+        wait = _seconds(row["Start"]) - recorded["eligible"]
+        result.waits.append((wait, replayed["start"] - replayed["eligible"]))
         expected, got = _allocation(row["AllocTRES"]), replayed["allocated"]
         if not re.search("SelectTypeParameters=.*Memory", files["slurm.conf"]):
             expected["memory_mb"] = None
@@ -152,15 +152,16 @@ def _allocation(tres: str) -> dict[str, Any]:
 def _report(title: str, results: list[Result], percent: int) -> bool:
     for result in results:
         late = sum(abs(one - other) > _WAIT_TOLERANCE for one, other in result.waits)
-        for text in result.differences + [f"{late} of {len(result.waits)} waits differ"] * bool(late):
+        summary = [f"{late} of {len(result.waits)} waits differ"] if late else []
+        for text in result.differences + summary:
             print(f"{title}: {result.name}: {text}")
     waits = [pair for result in results for pair in result.waits]
     same = 100 * sum(abs(one - other) <= _WAIT_TOLERANCE for one, other in waits) / len(waits)
     recorded, replayed = (sum(pair[nth] for pair in waits) / len(waits) for nth in (0, 1))
     differing = sum(len(result.differences) for result in results)
     print(
-        f"{title}: {differing} of {len(waits)} jobs differ in their resources; {same:.1f} % wait as "
-        f"recorded; the mean wait is {replayed:.0f} s, and was {recorded:.0f} s"
+        f"{title}: {differing} of {len(waits)} jobs differ in their resources; "
+        f"{same:.1f} % wait as recorded; the mean wait is {replayed:.0f} s, was {recorded:.0f} s"
     )
     is_close = abs(replayed - recorded) <= _TOTAL_TOLERANCE * recorded
     return not differing and same >= percent and is_close

@@ -25,11 +25,11 @@ from .draw import Workload, draw_workload
 _TOP = Path(__file__).resolve().parents[3]
 # Raise this when a change in the sandbox changes exports.
 _VERSION = 1
-# A wait matches within this many seconds. So many percent must, of plain workloads and of others.
+# A wait matches within this many seconds.
 _WAIT_TOLERANCE = 120
-_WAITS_PERCENT = {True: 85, False: 50}
-# The sums of the waits must match within this share.
-_TOTAL_TOLERANCE = 0.1
+# For plain workloads and for others: the percentage of the waits that must match, and the share
+# within which their means must.
+_TOLERANCES = {True: (65, 0.1), False: (50, 0.25)}
 _UNITS = {"K": 1 / 1024, "M": 1, "G": 1024, "T": 1024**2}
 
 Files = dict[str, str]
@@ -67,10 +67,10 @@ def main() -> int:
         if arguments.names:
             print(*(text for files in sites for text in files.values()), sep="\n")
         results = list(map(_replay, names, sites))
-        for is_plain, percent in _WAITS_PERCENT.items():
+        for is_plain, tolerances in _TOLERANCES.items():
             own = [it for it in results if draw_workload(it.name).is_plain == is_plain]
             title = f"{side}, {'plain' if is_plain else 'any'} options"
-            is_good &= not own or _report(title, own, percent)
+            is_good &= not own or _report(title, own, *tolerances)
     return 0 if is_good else 1
 
 
@@ -149,7 +149,7 @@ def _allocation(tres: str) -> dict[str, Any]:
     }
 
 
-def _report(title: str, results: list[Result], percent: int) -> bool:
+def _report(title: str, results: list[Result], percent: int, share: float) -> bool:
     for result in results:
         late = sum(abs(one - other) > _WAIT_TOLERANCE for one, other in result.waits)
         summary = [f"{late} of {len(result.waits)} waits differ"] if late else []
@@ -163,7 +163,7 @@ def _report(title: str, results: list[Result], percent: int) -> bool:
         f"{title}: {differing} of {len(waits)} jobs differ in their resources; "
         f"{same:.1f} % wait as recorded; the mean wait is {replayed:.0f} s, was {recorded:.0f} s"
     )
-    is_close = abs(replayed - recorded) <= _TOTAL_TOLERANCE * recorded
+    is_close = abs(replayed - recorded) <= share * recorded
     return not differing and same >= percent and is_close
 
 

@@ -67,14 +67,7 @@ impl<'h> Hardware<'h> {
         };
         let Some(conf) = all.find(is_own) else { return vec![spec] };
         let members = &self.partitions[&conf.name];
-        let is_member = |name: &NodeName| members.values().any(|nodes| nodes.contains(name));
-        spec.nodes_required.retain(is_member);
-        spec.nodes_excluded.retain(is_member);
-        if spec.nodes_required.len() > spec.size.nodes_min as usize {
-            let listed = BTreeSet::from_iter(std::mem::take(&mut spec.nodes_required));
-            spec.nodes_excluded
-                .extend(conf.nodes.iter().filter(|name| !listed.contains(*name)).cloned());
-        }
+        restrict_node_lists(&mut spec, conf, members);
         let is_whole = spec.sharing == Some(Sharing::Exclusive)
             || conf.over_subscribe == OverSubscribe::Exclusive
             || cluster.settings().select.unit == SelectUnit::Node;
@@ -86,17 +79,12 @@ impl<'h> Hardware<'h> {
                 Memory::PerNode(mb) | Memory::PerCpu(mb) => Memory::PerNode(mb.min(least)),
             });
         }
-        // Each request is kept from the nodes on which it would get other amounts.
-        let confined = |mut spec: JobSpec, suits: &dyn Fn(&Class) -> bool| {
-            let others = members
-                .iter()
-                .filter(|(class, _)| !suits(&self.classes[**class]))
-                .flat_map(|it| it.1);
-            let others = others
-                .filter(|name| self.current.contains(*name) && !spec.nodes_required.contains(name));
-            let excluded = BTreeSet::from_iter(others.chain(&spec.nodes_excluded).cloned());
-            spec.nodes_excluded = excluded.into_iter().collect();
-            spec
+        // Components are placed in turn, so none may take the only nodes that suit a later one.
+        let is_allowed = |class: &Class| {
+            record.component.is_none() || parts.iter().any(|part| part.class == class)
+        };
+        let confined = |spec, suits: &dyn Fn(&Class) -> bool| {
+            self.confine(spec, members, |class| is_allowed(class) && suits(class))
         };
         let (share, nodes, cpus) = (&parts[0].share, spec.size.nodes_min, spec.size.cpus_min);
         let is_equal = parts.iter().all(|part| part.share == *share);
@@ -124,6 +112,22 @@ impl<'h> Hardware<'h> {
             };
             parts.iter().enumerate().map(component).collect()
         }
+    }
+
+    /// Keeps a request from the members of its partition on which it would get other amounts.
+    fn confine(
+        &self,
+        mut spec: JobSpec,
+        members: &BTreeMap<usize, BTreeSet<NodeName>>,
+        suits: impl Fn(&Class) -> bool,
+    ) -> JobSpec {
+        let others = members.iter().filter(|(class, _)| !suits(&self.classes[**class]));
+        let others = others
+            .flat_map(|it| it.1)
+            .filter(|name| self.current.contains(*name) && !spec.nodes_required.contains(name));
+        let excluded = BTreeSet::from_iter(others.chain(&spec.nodes_excluded).cloned());
+        spec.nodes_excluded = excluded.into_iter().collect();
+        spec
     }
 
     /// Divides the allocation among its recorded nodes, or else among those of the first class that can hold it.
@@ -170,6 +174,22 @@ struct Part<'h> {
     share: Share,
     class: &'h Class,
     nodes: Vec<&'h NodeName>,
+}
+
+/// Drops the nodes outside the partition. A list of more nodes than the job needs excludes the rest.
+fn restrict_node_lists(
+    spec: &mut JobSpec,
+    conf: &PartitionConf,
+    members: &BTreeMap<usize, BTreeSet<NodeName>>,
+) {
+    let is_member = |name: &NodeName| members.values().any(|nodes| nodes.contains(name));
+    spec.nodes_required.retain(is_member);
+    spec.nodes_excluded.retain(is_member);
+    if spec.nodes_required.len() > spec.size.nodes_min as usize {
+        let listed = BTreeSet::from_iter(std::mem::take(&mut spec.nodes_required));
+        spec.nodes_excluded
+            .extend(conf.nodes.iter().filter(|name| !listed.contains(*name)).cloned());
+    }
 }
 
 /// The CPUs of a task and the memory with which the job can spread over its nodes in any way.

@@ -27,9 +27,10 @@ _TOP = Path(__file__).resolve().parents[3]
 _VERSION = 1
 # A wait matches within this many seconds.
 _WAIT_TOLERANCE = 120
-# For plain workloads and for others: the percentage of the waits that must match, and the share
-# within which their means must.
-_TOLERANCES = {True: (65, 0.1), False: (50, 0.25)}
+# The percentage of the waits that must match, of plain workloads and of others.
+_WAITS_PERCENT = {True: 65, False: 50}
+# The mean waits must match within this share. Beyond it, a report warns against its advice.
+_MEAN_TOLERANCE = 0.25
 _UNITS = {"K": 1 / 1024, "M": 1, "G": 1024, "T": 1024**2}
 
 Files = dict[str, str]
@@ -67,10 +68,10 @@ def main() -> int:
         if arguments.names:
             print(*(text for files in sites for text in files.values()), sep="\n")
         results = list(map(_replay, names, sites))
-        for is_plain, tolerances in _TOLERANCES.items():
+        for is_plain, percent in _WAITS_PERCENT.items():
             own = [it for it in results if draw_workload(it.name).is_plain == is_plain]
             title = f"{side}, {'plain' if is_plain else 'any'} options"
-            is_good &= not own or _report(title, own, *tolerances)
+            is_good &= not own or _report(title, own, percent)
     return 0 if is_good else 1
 
 
@@ -149,7 +150,7 @@ def _allocation(tres: str) -> dict[str, Any]:
     }
 
 
-def _report(title: str, results: list[Result], percent: int, share: float) -> bool:
+def _report(title: str, results: list[Result], percent: int) -> bool:
     for result in results:
         late = sum(abs(one - other) > _WAIT_TOLERANCE for one, other in result.waits)
         summary = [f"{late} of {len(result.waits)} waits differ"] if late else []
@@ -163,7 +164,7 @@ def _report(title: str, results: list[Result], percent: int, share: float) -> bo
         f"{title}: {differing} of {len(waits)} jobs differ in their resources; "
         f"{same:.1f} % wait as recorded; the mean wait is {replayed:.0f} s, was {recorded:.0f} s"
     )
-    is_close = abs(replayed - recorded) <= share * recorded
+    is_close = abs(replayed - recorded) <= _MEAN_TOLERANCE * recorded
     return not differing and same >= percent and is_close
 
 

@@ -89,21 +89,25 @@ impl<'h> Hardware<'h> {
         let (share, nodes, cpus) = (&parts[0].share, spec.size.nodes_min, spec.size.cpus_min);
         let is_equal = parts.iter().all(|part| part.share == *share);
         let is_fixed = is_whole || is_equal && spec.size.tasks == Some(nodes);
-        if let Some((each, memory)) = free_tasks(&parts, &spec).filter(|_| !is_fixed) {
+        // This limit is on the request, which is then rounded up to cores, sockets or nodes.
+        let most = u64::from(conf.cpus_per_node_max.or(u32::MAX));
+        if let Some((each, memory)) =
+            free_tasks(&parts, &spec).filter(|it| !is_fixed && it.0 <= most)
+        {
             let mut spec = with_share(spec, (share, nodes, each), cluster);
             let tasks = cpus / spec.size.cpus_per_task_or_default();
             (spec.size.cpus_min, spec.size.tasks) = (cpus, Some(tasks));
             spec.size.memory = memory.or(spec.size.memory);
             vec![confined(spec, &|class| each.is_multiple_of(class.grain))]
         } else if is_equal {
-            vec![confined(with_share(spec, (share, nodes, share.cpus), cluster), &|class| {
-                class.gives(share, is_whole)
-            })]
+            let spec = with_share(spec, (share, nodes, share.cpus.min(most)), cluster);
+            let is_reached = |class: &Class| is_whole || share.cpus < most + class.grain;
+            vec![confined(spec, &|class| class.gives(share, is_whole) && is_reached(class))]
         } else {
             let component = |(nth, part): (usize, &Part<'_>)| {
                 let count = u32::try_from(part.nodes.len()).unwrap_or(u32::MAX);
-                let mut own =
-                    with_share(spec.clone(), (&part.share, count, part.share.cpus), cluster);
+                let each = part.share.cpus.min(most);
+                let mut own = with_share(spec.clone(), (&part.share, count, each), cluster);
                 own.nodes_required.retain(|name| part.nodes.contains(&name));
                 own.requests.licenses.take_if(|_| nth > 0);
                 // Such constraints are about all of the job's nodes.

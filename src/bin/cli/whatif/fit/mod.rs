@@ -16,6 +16,8 @@ use super::workload::Record;
 
 /// The priority of the first job under `priority/basic`. The range above is left for `--nice`.
 const PRIORITY_FIRST: i64 = 1 << 31;
+/// `--distribution=block:block` in Slurm's encoding.
+const DIST_BLOCK_BLOCK: u32 = 0x22;
 
 /// The nodes of a configuration.
 pub(super) struct Hardware<'h> {
@@ -238,6 +240,10 @@ fn with_share(
     size.cpus_min = count.saturating_mul(each.into());
     if share.memory_mb > 0 {
         size.memory = Some(Memory::PerNode(share.memory_mb));
+    }
+    // By default a task takes cores of all sockets in turn, and would then get all of these.
+    if cluster.settings().select.unit == SelectUnit::Socket {
+        spec.requests.task_dist = Some(DIST_BLOCK_BLOCK);
     }
     // Of a GRES that accounting does not track, the command line may have told.
     let base = |name: &str| name.split(':').next().map(str::to_owned);

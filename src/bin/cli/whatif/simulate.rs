@@ -37,7 +37,7 @@ pub(super) struct Column {
     pub(super) name: String,
     /// Parallel to the workload's jobs.
     pub(super) served: Vec<Option<CompletedJob>>,
-    /// What the jobs that ran were allocated, of the resources that accounting tracks.
+    /// The allocated TRES of each job, limited to `AccountingStorageTRES`.
     pub(super) allocated: Vec<Resources>,
     /// The cluster's CPUs; 0 if unknown.
     cpus: u64,

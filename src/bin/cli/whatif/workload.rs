@@ -41,7 +41,7 @@ pub(super) struct Workload {
     pub(super) cleanup: Span,
 }
 
-/// What is known of a job besides its request.
+/// The accounting fields of a job that are not part of its request.
 #[derive(Default)]
 pub(super) struct Record {
     pub(super) submitted: Time,
@@ -63,7 +63,7 @@ pub(super) struct Record {
     pub(super) is_reserved: bool,
 }
 
-/// What a job was allocated, as far as that is known.
+/// A job's allocated TRES. An amount that is not recorded is `None`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Resources {
     pub(super) nodes: Option<u64>,

@@ -46,7 +46,7 @@ impl<'c> Quotas<'c> {
         self.limits.iter().map(|(limit, _)| *limit as f64).chain(licenses).collect()
     }
 
-    /// What a job uses of each quota while it runs.
+    /// A running job's usage of each limit and license.
     pub(super) fn measure(
         &mut self,
         (spec, partition): (&JobSpec, &PartitionName),

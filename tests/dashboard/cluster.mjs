@@ -48,6 +48,7 @@ export class Cluster {
       env: { PATH: "/usr/bin:/bin", SLURM_CONF: join(this.folder, "slurm.conf") },
       encoding: "utf8",
       maxBuffer: 1 << 26,
+      stdio: "pipe",
     }).trim();
   }
 
@@ -63,6 +64,17 @@ export class Cluster {
 
   token(user, seconds) {
     return this.tokenLine(user, seconds).replace("SLURM_JWT=", "");
+  }
+
+  /** The sign-in link that `flurm dashboard` prints, moved to the controller of `address`. */
+  link(user, address) {
+    const link = new URL(this.run(user, join(process.env.FLURM_BIN_DIR, "flurm"), "dashboard"));
+    return Object.assign(link, { hostname: new URL(address).hostname }).href;
+  }
+
+  /** Creates a file of `user` in the jobs' directory. No job sees it incomplete. */
+  publish(user, file, text) {
+    this.run(user, "sh", "-c", 'printf %s "$1" > "$0.new" && mv "$0.new" "$0"', file, text);
   }
 
   /** The address of the dashboard on a controller. */

@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 
 import { card, column, eventually, finish, launch, open, shows, step, visit } from "./browser.mjs";
 import { Cluster } from "./cluster.mjs";
+import { OTHER, USER, trustProxy, userSteps } from "./users.mjs";
 
-const [USER, OTHER] = ["backup", "daemon"];
 const NAME = `<img src=x onerror="alert(1)">'&amp;\n</td>\u001b[31m`;
 const NAME_SHOWN = String.raw`<img src=x onerror="alert(1)">'&amp;\n</td>\u001b[31m`;
 const JOB_IDS = column("Jobs", 1);
@@ -27,7 +27,7 @@ const leader = cluster.control("leader");
 const [follower, third] = ["c1", "c2", "c3"].filter((name) => name !== leader);
 const address = cluster.address(follower);
 const token = cluster.token(USER);
-const page = await open(browser, address.slice(0, -1));
+const page = await open(browser, address.slice(0, -1), /401/);
 
 async function status(path, bearer = token, method = "GET") {
   const headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
@@ -49,15 +49,7 @@ async function signIn(text) {
 }
 
 await step("the API needs a valid token in a header, and only reads by default", async () => {
-  for (const path of [
-    "summary",
-    "jobs",
-    "controllers",
-    "node-map",
-    "usage",
-    "events",
-    "finished",
-  ]) {
+  for (const path of "summary jobs controllers node-map usage events finished".split(" ")) {
     assert.equal(await status(`api/${path}?token=${token}`, null), 401, path);
     assert.equal(await status(`api/${path}`, `${token}x`), 401, path);
     assert.equal(await status(`api/${path}`), 200, path);
@@ -73,7 +65,6 @@ await step("the API needs a valid token in a header, and only reads by default",
 });
 
 await step("sign-in refuses bad tokens, and returns when a token expires", async () => {
-  page.expectedFailure = /401/;
   await signIn("pässword");
   await shows(page, "[role=alert]", /not a token/);
   await signIn(`${token.slice(0, -8)}AAAAAAAA`);
@@ -89,6 +80,7 @@ await step("a token in the fragment signs in and leaves the address", async () =
   await page.goto(`${address}#token=${token}`);
   await shows(page, "#viewer, #connection", ["Live", USER]);
   assert.equal(page.url(), `${address}#/`);
+  await visit(page, "#/overview");
   await shows(page, ".figure strong", /^2\n6\n75%\n/);
   await shows(page, column("Why jobs are pending", 1), /JobHeldUser/);
   await shows(page, column("Partitions", 1), ["main default"]);
@@ -108,7 +100,7 @@ await step("the queue searches, filters and sorts", async () => {
   await page.getByLabel("Search").fill("");
   await page.locator("tbody").getByRole("link", { name: OTHER }).click();
   await shows(page, JOB_IDS, [foreign]);
-  page.expectedFailure = /40[04]/;
+  page.expectedFailure = /40[034]/;
   await page.getByLabel("Filter").fill("<b>colour=red");
   await shows(page, "[role=alert]", /./);
   await visit(page, "#/jobs/999");
@@ -126,16 +118,19 @@ await step("a job's page says why it is pending, and its name stays text", async
   await shows(page, ".history b", /^submitted\n.*started/s);
   assert.equal(await page.locator("main img").count(), 0);
   await shows(page, card("Details"), /Commenta\\xffb/);
+  await visit(page, `#/jobs/${foreign}`);
+  await shows(page, "#job-name, h2", ["secret", "Details", "History", "Running steps"]);
+  assert.equal(await status(`api/job-output?id=${foreign}&stream=out`), 403);
 });
 
 await step("timeline, nodes and accounts", async () => {
-  page.expectedFailure = null;
   await visit(page, "#/timeline");
   await shows(page, ".row:has(.running) .id", [foreign, running]);
   await shows(page, ".row:has(.planned) .id", [pending]);
   const box = (id) => page.locator(`.row[href="#/jobs/${id}"] .bar`).boundingBox();
   const [first, second] = [await box(running), await box(pending)];
   assert.ok(second.x > first.x + first.width - 2 && Math.abs(first.width / second.width - 3) < 0.2);
+  page.expectedFailure = null;
   await visit(page, "#/nodes");
   await shows(page, column("List", 2), ["allocated", "mixed"]);
   await page.locator(".node-map a").first().press("ArrowRight");
@@ -146,6 +141,10 @@ await step("timeline, nodes and accounts", async () => {
   await shows(page, `${card("Current load")} td`, ["physics", "6", "0", "2", "6", "8"]);
   await shows(page, column("Fair share", 1), new RegExp(`physics\n${USER}\n${OTHER}`));
 });
+
+// This job runs during the next step.
+const script = "--wrap=timeout 1 sh -c 'while :; do :; done'; exit 3";
+const failed = cluster.sbatch(USER, "-Aphysics", "-wn2", "--mem=100", "-J", NAME, script);
 
 await step("reservations, QOS and licenses", async () => {
   const root = (line) => cluster.run("root", ...line.split(" "));
@@ -163,24 +162,16 @@ await step("reservations, QOS and licenses", async () => {
 });
 
 await step("history has finished jobs with their efficiency, and trends have usage", async () => {
-  const script = "--wrap=timeout 2 sh -c 'while :; do :; done'; exit 3";
-  const id = cluster.sbatch(USER, "-Aphysics", "-wn2", "--mem=100", "-J", NAME, script);
-  const fields = () => cluster.run(USER, "sacct", "-nPXj", id, "-oState");
+  const fields = () => cluster.run(USER, "sacct", "-nPXj", failed, "-oState");
   await eventually(() => assert.equal(fields(), "FAILED"));
   await visit(page, "#/history");
-  await shows(page, `${card("Finished jobs")} tbody td:nth-child(-n + 2)`, [id, NAME_SHOWN]);
+  await shows(page, `${card("Finished jobs")} tbody td:nth-child(-n + 2)`, [failed, NAME_SHOWN]);
   await shows(page, `${card("Finished jobs")} tbody tr`, /failed3:0.*100 MiB/);
   await shows(page, column("Finished jobs", 11), /^[1-9]\d*%$/);
   cluster.run("root", "sacctmgr", "-i", "roll", "now-1hour", "now+2hours");
   await visit(page, "#/trends");
-  await page
-    .locator(`${card("CPU utilization")} [aria-label*=allocated]`)
-    .first()
-    .waitFor();
-  await page
-    .locator(`${card("Waits")} [aria-label*=median]`)
-    .first()
-    .waitFor();
+  await page.waitForSelector(`${card("CPU utilization")} [aria-label*=allocated]`);
+  await page.waitForSelector(`${card("Waits")} [aria-label*=median]`);
 });
 
 await step("goodput counts the failed job", async () => {
@@ -253,20 +244,26 @@ await step("the page follows a failover, and reports lost quorum and connection"
   await shows(page, JOB_IDS, [added, pending, foreign, running]);
   await visit(page, "#/controllers");
   await shows(page, `${card("Raft members")} tr`, new RegExp(`${leader}unreachable`));
+  // A tab that becomes visible loads at once. The recovery below is left to the timers.
+  const reload = () => page.dispatchEvent("body", "visibilitychange");
   cluster.control("kill", third);
+  await reload();
   await shows(page, "#banner strong", /No quorum/);
   cluster.control("kill", follower);
+  await reload();
   await shows(page, "#banner strong", /Disconnected/);
 
   cluster.append("slurm.conf", "PrivateData=jobs,nodes,partitions,usage");
+  trustProxy(cluster);
   for (const name of [leader, follower, third]) cluster.control("restart", name);
   await shows(page, "#connection, #banner", ["Live", ""]);
   await shows(page, column("Raft members", 2), /leader/);
+  cluster.run(USER, "scancel", added);
 });
 
 await step("PrivateData applies to the token's user", async () => {
   page.expectedFailure = /40[34]|503/;
-  await visit(page, "#/");
+  await visit(page, "#/overview");
   await shows(page, card("Nodes"), /PrivateData/);
   await shows(page, ".row .id", [running, pending]);
   await visit(page, `#/jobs?filter=user%3D${OTHER}`);
@@ -287,6 +284,8 @@ await step("PrivateData applies to the token's user", async () => {
   await signIn(cluster.tokenLine(OTHER));
   await shows(page, "#job-name", ["secret"]);
 });
+
+await userSteps(browser, cluster, page, { running, pending, foreign });
 
 await step("without Dashboard=yes nothing is served, and no log has the token", async () => {
   await page.close();

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 
-import { column, eventually, finish, launch, open, shows, step, visit } from "./browser.mjs";
+import { card, column, eventually, finish, launch, open, shows, step, visit } from "./browser.mjs";
 import { Cluster } from "./cluster.mjs";
 
 const USER = "backup";
@@ -41,7 +41,12 @@ async function turn(label, expected) {
   await shows(page, ".pager span", [expected]);
 }
 
-await step("overview", () => shows(page, ".figure strong", /^0\n100,000\n/));
+await step("my jobs", () => shows(page, `${card("Pending")} .aside a`, ["100,000 jobs"]));
+
+await step("overview", async () => {
+  await visit(page, "#/overview");
+  await shows(page, ".figure strong", /^0\n100,000\n/);
+});
 
 await step("first page of the queue", async () => {
   const reply = page.waitForResponse(/api\/jobs/);

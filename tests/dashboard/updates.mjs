@@ -10,7 +10,7 @@ const STATE = "#connection, .figure:nth-child(2) a";
 
 const cluster = new Cluster("--controllers", "1", "--accounting", "none");
 const browser = await launch();
-const page = await open(browser, cluster.address());
+const page = await open(browser, cluster.address(), /401/);
 await page.clock.install();
 
 /** Lets a minute pass on the page's clock, and returns the requests that it tried to send. */
@@ -32,6 +32,7 @@ await step("an event updates the page without the periodic reload", async () => 
   });
   await page.reload();
   await visit(page, `#token=${cluster.token(USER)}`);
+  await page.getByRole("link", { name: "Overview" }).click();
   // The first change may be seen by the load that follows the stream's connection.
   for (const pending of ["1", "2", "3"]) {
     cluster.sbatch(USER, "-H");

@@ -29,6 +29,7 @@ const FILES: &[(&str, &str)] = embed![
     "icon.svg",
     "index.html",
     "main.js",
+    "output.js",
     "pages/accounts.js",
     "pages/controllers.js",
     "pages/goodput.js",
@@ -36,6 +37,7 @@ const FILES: &[(&str, &str)] = embed![
     "pages/index.js",
     "pages/job.js",
     "pages/licenses.js",
+    "pages/my-jobs.js",
     "pages/node.js",
     "pages/nodes.js",
     "pages/overview.js",
@@ -49,6 +51,7 @@ const FILES: &[(&str, &str)] = embed![
     "route.js",
     "session.js",
     "shell.js",
+    "tail.js",
     "widgets.css",
     "widgets/columns.js",
     "widgets/filters.js",
@@ -58,6 +61,7 @@ const FILES: &[(&str, &str)] = embed![
     "widgets/node-map.js",
     "widgets/states.js",
     "widgets/table.js",
+    "widgets/usage.js",
 ];
 
 /// Returns the file at a path below `/dashboard/`.

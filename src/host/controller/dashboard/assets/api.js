@@ -1,7 +1,7 @@
 // Requests to the controller that served the page. Paths are relative, so a proxy may add a prefix.
 
 import { queryString } from "./route.js";
-import { token } from "./session.js";
+import { authorization, token } from "./session.js";
 
 /** Longer than a controller waits for a leader. */
 const TIMEOUT_MS = 30_000;
@@ -25,7 +25,7 @@ export class ApiError extends Error {
  */
 export function request(path, signal) {
   return fetch(path, {
-    headers: { Authorization: `Bearer ${token()}` },
+    headers: authorization(),
     cache: "no-store",
     signal,
   });
@@ -77,7 +77,7 @@ export async function post(params) {
   try {
     const response = await fetch(`api/action${queryString(params)}`, {
       method: "POST",
-      headers: { Authorization: `Bearer ${token()}`, "X-FLURM-Action": "1" },
+      headers: { ...authorization(), "X-FLURM-Action": "1" },
       signal: AbortSignal.timeout(TIMEOUT_MS),
     });
     const text = (await response.text()).trim();
@@ -94,10 +94,24 @@ export async function post(params) {
  * @param {import("./route.js").Params} [params]
  * @returns {Promise<import("./types.js").Resources[Name]>}
  */
-export async function get(name, params = {}) {
+export function get(name, params = {}) {
+  return json(request(`api/${name}${queryString(params)}`, AbortSignal.timeout(TIMEOUT_MS)));
+}
+
+/**
+ * Exchanges the code of a sign-in link for a token.
+ * @param {string} code
+ * @returns {Promise<{token: string}>}
+ */
+export function redeem(code) {
+  const [headers, signal] = [authorization(encodeURI(code)), AbortSignal.timeout(TIMEOUT_MS)];
+  return json(fetch("api/sign-in", { method: "POST", headers, signal }));
+}
+
+/** @param {Promise<Response>} reply */
+async function json(reply) {
   try {
-    const path = `api/${name}${queryString(params)}`;
-    const response = await request(path, AbortSignal.timeout(TIMEOUT_MS));
+    const response = await reply;
     if (!response.ok) throw new ApiError(response.status, (await response.text()).trim());
     return await response.json();
   } catch (error) {

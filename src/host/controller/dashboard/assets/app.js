@@ -1,8 +1,9 @@
 // Keeps the page and the connection status current, from sign-in to sign-out.
 
-import { ApiError, get } from "./api.js";
+import { ApiError, get, redeem } from "./api.js";
 import { byId, render } from "./dom.js";
 import { followEvents } from "./events.js";
+import * as output from "./output.js";
 import { page } from "./pages/index.js";
 import { signInPage } from "./pages/sign-in.js";
 import { Poller } from "./poller.js";
@@ -15,6 +16,7 @@ import { messagePage } from "./widgets/layout.js";
 const STREAMING_INTERVAL_MS = 10_000;
 const POLLING_INTERVAL_MS = 3000;
 const NOT_A_TOKEN = "This is not a token. Paste the whole line that scontrol prints.";
+const STALE_LINK = "This link has been used or has expired. Run flurm dashboard for a new one.";
 
 /** @type {import("./shell.js").Status} */
 const INITIAL = {
@@ -44,10 +46,11 @@ function update(changes) {
 }
 
 /** @param {import("./types.js").Screen} screen */
-function display({ title, content }) {
+function display({ title, content, follows }) {
   document.title = [title, status.summary?.cluster, "FLURM"].filter(Boolean).join(" · ");
   render(main, content);
   main.removeAttribute("aria-busy");
+  output.follow(follows, isUpdating());
 }
 
 /** @param {() => boolean} isCurrent */
@@ -78,7 +81,8 @@ function enterPage() {
  */
 function pageFailed(error, address) {
   if (error.status === 401) {
-    return showSignIn(`The controller refused the token (${error.message}).`);
+    const credential = session.token() ? "the token" : "the proxy's sign-in";
+    return showSignIn(`The controller refused ${credential} (${error.message}).`);
   }
   const title = { 400: "Invalid request", 403: "Not permitted", 404: "Not found" }[error.status];
   if (title || shown !== address) {
@@ -130,6 +134,7 @@ export function reloadPage(delay = 0) {
 function stopUpdates() {
   pagePoller.stop();
   statusPoller.stop();
+  output.stop();
   stream.abort();
   status.isStreaming = false;
 }
@@ -137,7 +142,7 @@ function stopUpdates() {
 /** Starts or stops all requests, according to the session, the tab's visibility and Pause. */
 export function restartUpdates() {
   stopUpdates();
-  if (!session.token()) return;
+  if (!session.isSignedIn()) return;
   update({});
   if (isUpdating() || shown !== location.hash) reloadPage();
   if (!isUpdating()) return;
@@ -148,7 +153,8 @@ export function restartUpdates() {
     onConnection: (isStreaming) => {
       update({ isStreaming });
       pagePoller.changed();
-      statusPoller.changed();
+      // Without a pause: after slow replies, a lost connection would be reported late.
+      statusPoller.start({ repeat: true });
     },
   });
 }
@@ -171,7 +177,26 @@ export function signIn(text) {
   begin();
 }
 
-/** Shows the page of the address, with the stored token. */
+/** @param {string} code from the link that `flurm dashboard` prints */
+export async function signInByLink(code) {
+  try {
+    signIn((await redeem(code)).token);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    showSignIn(error.status === 401 ? STALE_LINK : `Could not sign in: ${error.message}.`);
+  }
+}
+
+/** A request without a token succeeds only if a proxy has authenticated the viewer. */
+export async function signInByProxy() {
+  const reply = await get("viewer").catch((/** @type {ApiError} */ error) => error);
+  if (session.isSignedIn()) return;
+  if (reply instanceof ApiError) return showSignIn(reply.status === 401 ? "" : reply.message);
+  session.signInByProxy();
+  begin();
+}
+
+/** Shows the page of the address to a viewer who is signed in. */
 export function begin() {
   shown = null;
   display(messagePage("Loading", ""));

@@ -9,6 +9,9 @@
 /** @typedef {Child | number | false | null | undefined} Optional */
 /** @typedef {Optional | (Optional | Optional[])[]} Content */
 
+const SVG = "http://www.w3.org/2000/svg";
+const SVG_TAGS = ["svg", "path"];
+
 /** The attributes that each element was last given. @type {WeakMap<Node, Attributes>} */
 const rendered = new WeakMap();
 
@@ -108,10 +111,14 @@ function patchChildren(parent, children) {
  */
 function patch(node, child) {
   if (typeof child === "string") {
-    if (node && node.nodeValue !== child) node.nodeValue = child;
-    return node ?? document.createTextNode(child);
+    if (!(node instanceof Text)) return document.createTextNode(child);
+    // Appending preserves a selection within the text.
+    if (!child.startsWith(node.data)) node.data = child;
+    else if (child.length > node.length) node.appendData(child.slice(node.length));
+    return node;
   }
-  const element = node instanceof HTMLElement ? node : document.createElement(child.tag);
+  const isElement = node instanceof HTMLElement || node instanceof SVGElement;
+  const element = isElement ? node : create(child.tag);
   if (element.firstChild || child.children.length > 0) patchChildren(element, child.children);
   const before = rendered.get(element) ?? {};
   for (const name of Object.keys({ ...before, ...child.attributes })) {
@@ -124,8 +131,13 @@ function patch(node, child) {
   return element;
 }
 
+/** @param {string} tag */
+function create(tag) {
+  return SVG_TAGS.includes(tag) ? document.createElementNS(SVG, tag) : document.createElement(tag);
+}
+
 /**
- * @param {HTMLElement} element
+ * @param {HTMLElement | SVGElement} element
  * @param {string} name
  * @param {Attributes[string]} value
  */

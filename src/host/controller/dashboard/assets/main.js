@@ -4,16 +4,22 @@ import * as actions from "./actions.js";
 import * as app from "./app.js";
 import { byId } from "./dom.js";
 import { currentRoute, withParams } from "./route.js";
-import { takeTokenFromAddress, token } from "./session.js";
+import { isSignedIn, takeFromAddress } from "./session.js";
 import { moveInMap } from "./widgets/node-map.js";
 
 const TYPING_DELAY_MS = 200;
 
+/** Signs in with the token or the code in the address. Returns false if it has neither. */
+function signInFromAddress() {
+  const [token, code] = [takeFromAddress("token"), takeFromAddress("login")];
+  if (token !== null) app.signIn(token);
+  if (code !== null) app.signInByLink(code);
+  return token !== null || code !== null;
+}
+
 addEventListener("hashchange", () => {
   actions.forget();
-  const given = takeTokenFromAddress();
-  if (given !== null) app.signIn(given);
-  else if (token()) app.navigate();
+  if (!signInFromAddress() && isSignedIn()) app.navigate();
 });
 
 document.addEventListener("visibilitychange", app.restartUpdates);
@@ -52,7 +58,7 @@ document.addEventListener("keydown", (event) => {
   moveInMap(event);
 });
 
-const given = takeTokenFromAddress();
-if (given !== null) app.signIn(given);
-else if (token()) app.begin();
-else app.showSignIn();
+if (!signInFromAddress()) {
+  if (isSignedIn()) app.begin();
+  else app.signInByProxy();
+}

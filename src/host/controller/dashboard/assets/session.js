@@ -1,10 +1,12 @@
 // The viewer's token. It lasts as long as the tab, and leaves it only in a request header.
+// Behind an authenticating proxy there is none.
 
 const KEY = "flurm-token";
 const JWT = /^[\w-]+\.[\w-]+\.[\w-]+$/;
 
 /** @type {string | null} */
 let current = storage()?.getItem(KEY) ?? null;
+let isProxied = false;
 
 /** Access throws if the browser blocks site data; the token then lasts until a reload. */
 function storage() {
@@ -17,6 +19,19 @@ function storage() {
 
 export function token() {
   return current;
+}
+
+export function isSignedIn() {
+  return current !== null || isProxied;
+}
+
+/** @returns {Record<string, string>} */
+export function authorization(bearer = current) {
+  return bearer === null ? {} : { Authorization: `Bearer ${bearer}` };
+}
+
+export function signInByProxy() {
+  isProxied = true;
 }
 
 /**
@@ -33,12 +48,17 @@ export function signIn(text) {
 
 export function signOut() {
   current = null;
+  isProxied = false;
   storage()?.removeItem(KEY);
 }
 
-/** Removes `#token=…` from the address bar and from the tab's history, and returns its value. */
-export function takeTokenFromAddress() {
-  const given = /^#token=(.*)$/s.exec(location.hash)?.[1] ?? null;
-  if (given !== null) history.replaceState(null, "", "#/");
+/**
+ * Removes `#NAME=…` from the address bar and from the tab's history, and returns its value.
+ * @param {"token" | "login"} name
+ */
+export function takeFromAddress(name) {
+  if (!location.hash.startsWith(`#${name}=`)) return null;
+  const given = location.hash.slice(`#${name}=`.length);
+  history.replaceState(null, "", "#/");
   return given;
 }

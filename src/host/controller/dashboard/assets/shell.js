@@ -3,6 +3,7 @@
 import { byId, h, render } from "./dom.js";
 import { timestamp } from "./format.js";
 import { currentRoute, href } from "./route.js";
+import { token } from "./session.js";
 
 /**
  * @typedef {object} Status
@@ -17,7 +18,8 @@ import { currentRoute, href } from "./route.js";
 
 const PRIVATE = "Jobs that squeue hides from you are neither listed nor counted.";
 const SECTIONS = [
-  ["", "Overview"],
+  ["", "My jobs"],
+  ["overview", "Overview"],
   ["jobs", "Queue"],
   ["timeline", "Timeline"],
   ["history", "History"],
@@ -62,7 +64,7 @@ function session(status) {
     h("button", { "data-action": "pause" }, status.isPaused ? "Resume" : "Pause"),
     h("span", { id: "viewer", class: "muted" }, status.summary?.user),
     status.summary?.jobs_are_private && h("span", { class: "tag", title: PRIVATE }, "PrivateData"),
-    h("button", { "data-action": "sign-out" }, "Sign out"),
+    token() !== null && h("button", { "data-action": "sign-out" }, "Sign out"),
   );
 }
 

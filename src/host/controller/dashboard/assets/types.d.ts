@@ -8,6 +8,15 @@ import type { Content } from "./dom.js";
 export interface Screen {
   title: string;
   content: Content;
+  /** The output that the page shows. */
+  follows?: OutputSource;
+}
+
+export interface OutputSource {
+  id: string;
+  stream: string;
+  /** Changes when the job starts, ends or is requeued. */
+  run: string;
 }
 
 /** The reply of each path under `api/`. */
@@ -18,6 +27,8 @@ export interface Resources {
   jobs: Page<Job>;
   "job-counts": Counts;
   job: JobDetail;
+  "job-usage": JobUsage;
+  "job-output": JobOutput;
   explain: Explanation;
   history: History;
   timeline: Timeline;
@@ -165,6 +176,30 @@ export interface JobDetail {
   explanation: JobExplanation | null;
 }
 
+export interface JobUsage {
+  job: Pick<Job, "id" | "name" | "state" | "start_time" | "end_time" | "time_limit_s">;
+  allocated: { cpus: number; memory_mb: number; gpus: number };
+  nodes: number;
+  nodes_sampled: number;
+  points: { time: number; cpus: number; memory_mb: number; gpus: number | null }[];
+  advice: { text: string; option: string | null }[];
+  idle_gpus: string | null;
+}
+
+export interface JobOutput {
+  state: string;
+  is_finished: boolean;
+  restarts: number;
+  path: string | null;
+  has_error_file: boolean;
+  cursor: string;
+  /** Base64. */
+  data: string;
+  offset: number;
+  size: number;
+  is_reset: boolean;
+}
+
 export interface History {
   entries: { time: number; job: string; event: string; state: string; detail: string }[];
   incomplete: string | null;
@@ -191,6 +226,8 @@ export interface NodeMap {
   state: number[];
   cpus: number[];
   cpus_allocated: number[];
+  gpus: number[];
+  gpus_allocated: number[];
 }
 
 export interface Partition {
@@ -256,6 +293,7 @@ export interface Controllers {
 
 export interface Viewer {
   uid: number;
+  user: string;
   allows_actions: boolean;
   is_operator: boolean;
   is_administrator: boolean;

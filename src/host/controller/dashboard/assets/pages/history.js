@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { count, duration, memory, percent, plural, timestamp } from "../format.js";
 import { withParams } from "../route.js";
 import { choice, choices, invalidFilter } from "../widgets/filters.js";
-import { amount } from "../widgets/job-table.js";
+import { amount, jobLink } from "../widgets/job-table.js";
 import { card, empty, heading, link, note } from "../widgets/layout.js";
 import { stateLabel } from "../widgets/states.js";
 import { pager, paging, table } from "../widgets/table.js";
@@ -25,7 +25,8 @@ const [LOW, SHORT_S] = [0.25, 300];
  */
 export async function historyPage(route) {
   const chosen = route.params.get("user");
-  const user = chosen === ALL_USERS ? null : (chosen ?? (await get("viewer")).uid);
+  const viewer = await get("viewer");
+  const user = chosen === ALL_USERS ? null : (chosen ?? viewer.uid);
   const period = choice(route, "period", PERIODS);
   const jobs = await tolerate(report("finished", { period, user }), 400, 403, 404);
   /** @type {(label: string, value: string | null) => import("../dom.js").View} */
@@ -42,7 +43,7 @@ export async function historyPage(route) {
   const content = [
     heading("History", chosen && chosen !== ALL_USERS && h("span", { class: "subtitle" }, chosen)),
     h("div", { key: "toolbar", class: "toolbar" }, users, choices(route, "period", PERIODS)),
-    jobs instanceof ApiError ? invalidFilter(jobs) : results(route, jobs, period),
+    jobs instanceof ApiError ? invalidFilter(jobs) : results(route, jobs, period, viewer),
   ];
   return { title: "History", content };
 }
@@ -51,15 +52,16 @@ export async function historyPage(route) {
  * @param {Route} route
  * @param {{total: number, rows: FinishedJob[]}} jobs
  * @param {string} period
+ * @param {import("../types.js").Viewer} viewer
  */
-function results(route, { total, rows }, period) {
+function results(route, { total, rows }, period, viewer) {
   if (total === 0) return card("Finished jobs", null, empty(`No job ended in the last ${period}.`));
   const { offset, limit } = paging(route, ROWS);
   const listed = rows.length < total ? `the last ${count(rows.length)} of ` : "";
   return card(
     "Finished jobs",
     [listed + plural(total, "job"), pager(route, { total: rows.length, offset, limit })],
-    table(columns(route), rows.slice(offset, offset + limit), (_, index) => index),
+    table(columns(route, viewer), rows.slice(offset, offset + limit), (_, index) => index),
     note(
       "Used: CPU time, and the largest step's memory and GPU load, as shares of the allocation.",
     ),
@@ -68,9 +70,10 @@ function results(route, { total, rows }, period) {
 
 /**
  * @param {Route} route
+ * @param {import("../types.js").Viewer} viewer
  * @returns {import("../widgets/table.js").Column<FinishedJob>[]}
  */
-function columns(route) {
+function columns(route, viewer) {
   /** @type {(field: "cpu_efficiency" | "memory_efficiency" | "gpu_efficiency") => import("../widgets/table.js").Column<FinishedJob>} */
   const used = (field) => ({
     label: "Used",
@@ -83,7 +86,12 @@ function columns(route) {
     },
   });
   return [
-    { label: "Job ID", cell: (job) => job.id },
+    {
+      label: "Job ID",
+      // Once a job is purged, only its owner and administrators have a page for it.
+      cell: (job) =>
+        job.user === viewer.user || viewer.is_administrator ? jobLink(job.id) : job.id,
+    },
     { label: "Name", kind: "text", cell: (job) => job.name },
     {
       label: "User",

@@ -7,6 +7,7 @@ import { goodputPage } from "./goodput.js";
 import { historyPage } from "./history.js";
 import { jobPage } from "./job.js";
 import { licensesPage } from "./licenses.js";
+import { myJobsPage } from "./my-jobs.js";
 import { nodePage } from "./node.js";
 import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
@@ -23,6 +24,8 @@ import { trendsPage } from "./trends.js";
 export async function page(route) {
   switch (route.section) {
     case "":
+      return myJobsPage();
+    case "overview":
       return overviewPage();
     case "jobs":
       return route.id ? jobPage(route) : queuePage(route);

@@ -1,47 +1,115 @@
-// One job, array or hetjob: why it is pending, its fields, its steps and its history.
+// One job, array or hetjob: why it is pending, its usage, output, fields, steps and history.
 
 import { jobActions, outcome } from "../actions.js";
-import { get } from "../api.js";
+import { ApiError, get, tolerate } from "../api.js";
 import { h } from "../dom.js";
 import { count, duration, memory, plural, timestamp, visible } from "../format.js";
+import { STREAMS, outputCard } from "../output.js";
 import { href } from "../route.js";
-import { jobTable, jobsLink, timeLimit } from "../widgets/job-table.js";
-import { card, heading, link, note, properties } from "../widgets/layout.js";
+import { choice } from "../widgets/filters.js";
+import { jobLink, jobTable, jobsLink, timeLimit } from "../widgets/job-table.js";
+import { card, empty, heading, link, note, properties } from "../widgets/layout.js";
 import { stateLabel } from "../widgets/states.js";
 import { table } from "../widgets/table.js";
+import { usageCards } from "../widgets/usage.js";
 
 /** @typedef {import("../types.js").JobDetail} JobDetail */
+/** @typedef {import("../types.js").JobUsage} JobUsage */
 
 /** The details of a history entry, which the page shows elsewhere. */
 const REPEATED = /^(?:(?:JobId|State|User|Account)=\S+ ?)+| JobName=.*/gs;
+
+/** The last usage that was loaded. @type {{key: string, usage: JobUsage} | null} */
+let kept = null;
 
 /**
  * @param {import("../route.js").Route} route
  * @returns {Promise<import("../types.js").Screen>}
  */
-export async function jobPage({ id }) {
+export async function jobPage(route) {
+  const { id } = route;
   const [detail, history, viewer] = await Promise.all([
-    get("job", { id }),
-    get("history", { id }),
+    tolerate(get("job", { id }), 404),
+    tolerate(get("history", { id }), 404),
     get("viewer"),
   ]);
-  const { job, members, steps } = detail;
+  const isPurged = detail instanceof ApiError;
+  const members = isPurged ? null : detail.members;
+  const usage = members ? null : await loadUsage(id, viewer.uid);
+  const measured = usage instanceof ApiError ? null : usage;
+  const job = isPurged ? measured?.job : detail.job;
+  if (!job) throw usage ?? detail;
+
   const title = `Job ${members ? id : job.id}`;
   const name = h("span", { id: "job-name", class: "subtitle" }, visible(job.name));
+  const run = `${job.state} ${job.start_time}`;
+  const follows = usage ? { id, stream: choice(route, "stream", STREAMS), run } : undefined;
+  const idle = { key: "idle", class: "problem", role: "alert" };
   const content = [
-    heading(title, name, !members && stateLabel(job.state), jobActions(viewer, id, detail)),
-    outcome(),
-    pendingCard(await explain(id, detail)),
-    h(
-      "div",
-      { key: "details", class: "columns" },
-      detailsCard(detail),
-      historyCard(history, members !== null),
+    heading(
+      title,
+      name,
+      !members && stateLabel(job.state),
+      !isPurged && jobActions(viewer, id, detail),
     ),
+    outcome(),
+    measured?.idle_gpus && h("p", idle, visible(measured.idle_gpus)),
+    !isPurged && pendingCard(await explain(id, detail)),
+    usage instanceof ApiError
+      ? card("Usage", null, empty(visible(usage.message)))
+      : usage && usageCards(usage),
+    follows && outputCard(follows),
+    isPurged ? measured && purgedCard(measured) : recordCards(id, detail, history),
+  ];
+  return { title, content, follows };
+}
+
+/**
+ * Returns null if the viewer may not see the job's usage and output. After a transient failure,
+ * returns the last reply if there is one.
+ * @param {string} id
+ * @param {number} uid
+ */
+async function loadUsage(id, uid) {
+  const key = `${uid} ${id}`;
+  const usage = await tolerate(get("job-usage", { id }), 400, 403, 404, 429, 500, 503);
+  if (usage instanceof ApiError) {
+    if (usage.status <= 404) return null;
+    return kept?.key === key ? kept.usage : usage;
+  }
+  kept = { key, usage };
+  return usage;
+}
+
+/**
+ * @param {string} id
+ * @param {JobDetail} detail
+ * @param {import("../types.js").History | ApiError} history
+ */
+function recordCards(id, detail, history) {
+  const { members, steps } = detail;
+  const events = !(history instanceof ApiError) && historyCard(history, members !== null);
+  return [
+    h("div", { key: "details", class: "columns" }, detailsCard(detail), events),
     members && membersCard(id, members, detail.member_states),
     steps.length > 0 && stepsCard(steps),
   ];
-  return { title, content };
+}
+
+/** @param {JobUsage} usage */
+function purgedCard({ job, nodes }) {
+  const { start_time: start, end_time: end } = job;
+  const elapsed = start && end ? end - start : 0;
+  return card(
+    "Details",
+    "from accounting",
+    properties([
+      ["Started", timestamp(start)],
+      ["Ended", timestamp(end)],
+      ["Elapsed", `${duration(elapsed)} of ${timeLimit(job.time_limit_s)}`],
+      ["Resources", plural(nodes, "node")],
+    ]),
+  );
 }
 
 /**
@@ -80,7 +148,7 @@ function pendingCard(explanation) {
  */
 function explained(job, isOneOfSeveral) {
   const findings = job.findings.map(({ reason, text, jobs }) => {
-    const others = jobs.map((id) => link(href("jobs", id.replace(/_\[.*/, "")), id));
+    const others = jobs.map(jobLink);
     const related = others.length > 0 && h("span", { class: "related" }, "Related jobs:", others);
     return h(
       "li",

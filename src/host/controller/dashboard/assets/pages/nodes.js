@@ -38,10 +38,10 @@ const COLUMNS = [
     cell: (node) => `${memory(node.memory_allocated_mb)} of ${memory(node.memory_mb)}`,
   },
   {
-    label: "GPUs",
+    label: "GPUs allocated",
     sort: "-allocgpus",
-    kind: "number",
-    cell: (node) => (node.gpus > 0 ? `${node.gpus_allocated} of ${node.gpus}` : NONE),
+    cell: ({ gpus, gpus_allocated: used }) =>
+      gpus > 0 ? gauge(used, gpus, `${used} of ${gpus}`, "gpu") : NONE,
   },
   { label: "Jobs", sort: "-jobs", kind: "number", cell: (node) => count(node.jobs) },
   { label: "Reason", sort: "-reason", kind: "text", cell: (node) => node.reason },
@@ -73,7 +73,7 @@ function cards(route, map, page) {
   }
   const total = h("span", { id: "total" }, plural(page.total, "node"));
   return [
-    card("Map", legend(map.states), nodeMap(map)),
+    card("Map", legend(map), nodeMap(map)),
     card(
       "List",
       [total, pager(route, page)],

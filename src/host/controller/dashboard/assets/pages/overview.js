@@ -1,4 +1,4 @@
-// The first page: load, nodes, pending reasons, the next jobs, partitions and controllers.
+// The whole cluster: load, nodes, pending reasons, the next jobs, partitions and controllers.
 
 import { ApiError, get, tolerate } from "../api.js";
 import { h } from "../dom.js";
@@ -81,7 +81,7 @@ function nodesCard({ nodes }, map) {
   if (!nodes) return card("Nodes", null, empty("PrivateData hides the nodes."));
   const { count: total, groups } = nodes.states;
   if (total === 0) return card("Nodes", null, empty("The cluster has no nodes."));
-  if (map) return card("Nodes", legend(groups), nodeMap(map));
+  if (map) return card("Nodes", legend(map), nodeMap(map));
   /** @type {import("../widgets/table.js").Column<import("../types.js").Group>[]} */
   const columns = [
     { label: "State", cell: (group) => stateLabel(group.value) },

@@ -1,9 +1,9 @@
-// The form that asks for a token.
+// How to get a sign-in link, and the form that asks for a token.
 
 import { h } from "../dom.js";
 
 /**
- * @param {string} [problem] why the last token was not accepted
+ * @param {string} [problem] why the last link or token was not accepted
  * @returns {import("../types.js").Screen}
  */
 export function signInPage(problem) {
@@ -13,7 +13,9 @@ export function signInPage(problem) {
     "form",
     { class: "card sign-in" },
     h("h1", {}, "Sign in"),
-    h("p", { class: "muted" }, "Run this on a login node, and paste the line that it prints:"),
+    h("p", {}, "Run this on a login node, and open the link that it prints:"),
+    h("pre", {}, "flurm dashboard"),
+    h("p", { class: "muted" }, "Or paste a token, which can do all that your Slurm commands can:"),
     h("pre", {}, "scontrol token lifespan=28800"),
     h("label", { for: "token" }, "Token"),
     h("input", { ...field, required: true }),

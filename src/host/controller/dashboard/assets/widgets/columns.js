@@ -13,29 +13,40 @@ const LABELS = 6;
  * @param {string[]} tones the colour of each value, from the bottom
  * @param {{top: number, format: (value: number) => string}} scale
  */
-export function columnChart({ start, end, step_s: step }, stacks, tones, { top, format }) {
+export function columnChart({ start, end, step_s: step }, stacks, tones, scale) {
   const columns = Array.from({ length: (end - start) / step }, (_, index) => {
     const time = start + index * step;
     const stack = stacks.find((one) => one.time === time);
     if (!stack) return h("span");
     const title = `${day(time)}, ${clock(time)}: ${stack.text}`;
     const parts = stack.values.map((value, at) =>
-      h("i", { class: tones[at], style: `height:${((100 * value) / top).toFixed(1)}%` }),
+      h("i", { class: tones[at], style: `height:${((100 * value) / scale.top).toFixed(1)}%` }),
     );
     return h("span", { title, role: "img", "aria-label": title }, parts);
   });
   const count = columns.length % LABELS === 0 ? LABELS : LABELS + 1;
   const times = Array.from({ length: count }, (_, index) => {
     const time = start + (index * (end - start)) / count;
-    return h("span", {}, step > 3600 ? day(time) : clock(time));
+    return step > 3600 ? day(time) : clock(time);
   });
+  return chart(h("div", { class: "plot" }, columns), times, scale);
+}
+
+/**
+ * Puts axes around a plot.
+ * @param {import("../dom.js").View} plot
+ * @param {string[]} times the beginnings of equal intervals
+ * @param {{top: number, format: (value: number) => string}} scale
+ */
+export function chart(plot, times, { top, format }) {
+  const labels = times.map((time) => h("span", {}, time));
   const levels = [top, top / 2, 0].map((level) => h("span", {}, format(level)));
   return h(
     "div",
     { class: "chart" },
     h("div", { class: "scale", "aria-hidden": "true" }, levels),
-    h("div", { class: "plot" }, columns),
-    h("div", { class: "times", "aria-hidden": "true" }, times),
+    plot,
+    h("div", { class: "times", "aria-hidden": "true" }, labels),
   );
 }
 

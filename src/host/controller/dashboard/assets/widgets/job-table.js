@@ -32,18 +32,33 @@ export function jobsLink(field, value, route) {
 }
 
 /**
+ * A link to a job's page. A range of tasks leads to their array.
+ * @param {string} id
+ */
+export function jobLink(id) {
+  return link(href("jobs", id.replace(/_\[.*/, "")), id);
+}
+
+/**
  * @param {Job[]} jobs
  * @param {import("../route.js").Route} [route] makes the table sortable and filterable
  */
 export function jobTable(jobs, route) {
+  return table(jobColumns(route), jobs, (job) => job.job_id, route);
+}
+
+/**
+ * @param {import("../route.js").Route} [route]
+ * @returns {import("./table.js").Column<Job>[]}
+ */
+export function jobColumns(route) {
   /** @type {(label: string, field: "user" | "account" | "partition" | "qos") => import("./table.js").Column<Job>} */
   const facet = (label, field) => ({
     label,
     sort: field,
     cell: (job) => jobsLink(field, job[field], route),
   });
-  /** @type {import("./table.js").Column<Job>[]} */
-  const columns = [
+  return [
     {
       label: "Job ID",
       sort: "id",
@@ -75,7 +90,6 @@ export function jobTable(jobs, route) {
       cell: (job) => timestamp(job.submit_time),
     },
   ];
-  return table(columns, jobs, (job) => job.job_id, route);
 }
 
 /**

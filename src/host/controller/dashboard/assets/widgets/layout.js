@@ -90,13 +90,13 @@ export function figure(label, value, ...detail) {
 
 /** @param {import("../types.js").Capacity} of */
 export function capacityFigures(of) {
-  /** @type {(label: string, used: number, all: number, text: (n: number) => string) => import("../dom.js").View} */
-  const allocated = (label, used, all, text) =>
-    figure(label, percent(used, all), `${text(used)} of ${text(all)}`, meter(used, all));
+  /** @type {(label: string, used: number, all: number, text: (n: number) => string, tone?: string) => import("../dom.js").View} */
+  const allocated = (label, used, all, text, tone) =>
+    figure(label, percent(used, all), `${text(used)} of ${text(all)}`, meter(used, all, tone));
   return [
     allocated("CPUs allocated", of.cpus_allocated, of.cpus, count),
     allocated("Memory allocated", of.memory_allocated_mb, of.memory_mb, memory),
-    of.gpus > 0 && allocated("GPUs allocated", of.gpus_allocated, of.gpus, count),
+    of.gpus > 0 && allocated("GPUs allocated", of.gpus_allocated, of.gpus, count, "gpu"),
   ];
 }
 

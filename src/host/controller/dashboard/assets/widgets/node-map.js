@@ -1,7 +1,7 @@
-// One cell per node: its colour is the state, and its fill the share of allocated CPUs.
+// One cell per node: its colour is the state, and its fills the shares of allocated CPUs and GPUs.
 
 import { h } from "../dom.js";
-import { count } from "../format.js";
+import { count, percent } from "../format.js";
 import { href } from "../route.js";
 import { condition } from "./filters.js";
 import { stateLabel, stateName, toneOf } from "./states.js";
@@ -17,26 +17,30 @@ export function nodeMap(map) {
   const labels = map.states.map((group) => stateName(group.value));
   const cells = map.names.map((name, index) => {
     const [state, cpus, used] = [map.state[index], map.cpus[index], map.cpus_allocated[index]];
+    const [gpus, gpusUsed] = [map.gpus[index], map.gpus_allocated[index]];
+    const ofGpus = gpus > 0 ? ` and ${gpusUsed} of ${gpus} GPUs` : "";
     const attributes = {
       key: name,
       href: href("nodes", name),
       class: tones[state],
       style: used > 0 && `--load:${Math.round((100 * used) / cpus)}%`,
-      title: `${name}: ${labels[state]}; ${used} of ${cpus} CPUs allocated`,
+      title: `${name}: ${labels[state]}; ${used} of ${cpus} CPUs${ofGpus} allocated`,
       // The map is one tab stop; see `moveInMap`.
       tabindex: index > 0 && -1,
     };
-    return h("a", attributes, size === "labelled" && name);
+    const gpuFill =
+      gpus > 0 && h("i", { class: "gpu", style: `--load:${percent(gpusUsed, gpus)}` });
+    return h("a", attributes, size === "labelled" && name, gpuFill);
   });
   const label = "Node map; the arrow keys move between nodes";
   return h("div", { class: `node-map ${size}`, role: "group", "aria-label": label }, cells);
 }
 
 /**
- * The number of nodes in each state, with links to them.
- * @param {import("../types.js").Group[]} states
+ * The number of nodes in each state, with links to them, and the colour of GPUs.
+ * @param {import("../types.js").NodeMap} map
  */
-export function legend(states) {
+export function legend({ states, gpus }) {
   /** @type {Map<string, number>} */
   const totals = new Map();
   for (const group of states) {
@@ -44,7 +48,7 @@ export function legend(states) {
     const state = group.value.replace(/-$/, "");
     totals.set(state, (totals.get(state) ?? 0) + group.count);
   }
-  return [...totals].sort().map(([state, nodes]) => {
+  const entries = [...totals].sort().map(([state, nodes]) => {
     const target = href("nodes", "", { filter: condition("state", state) });
     return h(
       "a",
@@ -53,6 +57,7 @@ export function legend(states) {
       h("b", {}, count(nodes)),
     );
   });
+  return [...entries, gpus.some(Boolean) && h("span", { class: "state gpu" }, "GPUs allocated")];
 }
 
 /**

@@ -14,6 +14,7 @@ const launching = launch();
 const cluster = new Cluster(
   ...["PriorityType=priority/multifactor", "Licenses=solver:4"].flatMap((line) => ["--line", line]),
 );
+const expiring = cluster.tokenLine(USER, 1);
 const browser = await launching;
 cluster.run("root", "sacctmgr", "-i", "add", "account", "physics");
 cluster.run("root", "sacctmgr", "-i", "add", "user", `${USER},${OTHER}`, "account=physics");
@@ -64,12 +65,12 @@ await step("the API needs a valid token in a header, and only reads by default",
   assert.match((await fetch(address)).headers.get("content-security-policy"), /default-src 'none'/);
 });
 
-await step("sign-in refuses bad tokens, and returns when a token expires", async () => {
+await step("sign-in refuses bad and expired tokens", async () => {
   await signIn("pässword");
   await shows(page, "[role=alert]", /not a token/);
   await signIn(`${token.slice(0, -8)}AAAAAAAA`);
   await shows(page, "[role=alert]", /refused the token/);
-  await signIn(cluster.tokenLine(USER, 1));
+  await signIn(expiring);
   await shows(page, "[role=alert]", /expired/);
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
 });

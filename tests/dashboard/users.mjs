@@ -35,9 +35,10 @@ async function showsOwn(page, user, running, pending) {
 /** `page` is the tab of USER, and `jobs` has the IDs of the jobs that pages.mjs has submitted. */
 export async function userSteps(browser, cluster, page, jobs) {
   const other = await open(browser, cluster.link(OTHER, page.url()));
-  for (const steps of [signInByLink, usageAndOutput, signInByProxy]) {
-    await steps({ cluster, page, other, jobs });
-  }
+  const context = { cluster, page, other, jobs };
+  await signInByLink(context);
+  // Each uses one tab, and mostly waits.
+  await Promise.all([usageAndOutput(context), otherUser(context)]);
 }
 
 async function signInByLink({ cluster, page, other, jobs }) {
@@ -65,7 +66,7 @@ async function signInByLink({ cluster, page, other, jobs }) {
   });
 }
 
-async function usageAndOutput({ cluster, page, other, jobs }) {
+async function usageAndOutput({ cluster, page, jobs }) {
   await step("a running job has plots and advice", async () => {
     await page.getByRole("link", { name: jobs.running, exact: true }).click();
     await page.getByRole("img", { name: /^CPUs over .* request 4$/ }).waitFor();
@@ -94,18 +95,21 @@ async function usageAndOutput({ cluster, page, other, jobs }) {
     await page.getByRole("link", { name: "stderr" }).click();
     await shows(page, "#tail", ["warning\n"]);
   });
-
-  await step("another user gets neither the page, nor usage, nor output", async () => {
-    await visit(other, `#/jobs/${id}`);
-    await shows(other, "h1", ["Not found"]);
-    const headers = { Authorization: `Bearer ${cluster.token(OTHER)}` };
-    for (const path of [`job-usage?id=${jobs.running}`, `job-output?id=${id}&stream=out`]) {
-      assert.equal((await fetch(new URL(`api/${path}`, other.url()), { headers })).status, 404);
-    }
-  });
 }
 
-async function signInByProxy({ other, jobs }) {
+async function otherUser({ cluster, other, jobs }) {
+  await step("another user gets neither the page, nor usage, nor output", async () => {
+    await visit(other, `#/jobs/${jobs.running}`);
+    await shows(other, "h1", ["Not found"]);
+    const headers = { Authorization: `Bearer ${cluster.token(OTHER)}` };
+    for (const path of ["job-usage?", "job-output?stream=out&"]) {
+      assert.equal(
+        (await fetch(new URL(`api/${path}id=${jobs.running}`, other.url()), { headers })).status,
+        404,
+      );
+    }
+  });
+
   await step("a proxy signs its user in, if it has the secret", async () => {
     const proxy = (secret) =>
       other.setExtraHTTPHeaders({ "X-FLURM-User": OTHER, "X-FLURM-Proxy-Secret": secret });

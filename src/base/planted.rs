@@ -197,6 +197,16 @@ pub const KNOWN: &[(&str, &str)] = &[
         "model_snapshot_forgets_request_keys",
         "a submission repeated after a restart is a second job",
     ),
+    (
+        "model_purges_submit_keys",
+        "a user's key is purged with the jobs, so a retry is a second job",
+    ),
+    ("model_ignores_key_conflicts", "another job with a used key gets the ID of the first"),
+    ("ctld_takes_missing_samples_for_idle", "a GPU that is not measured counts as idle"),
+    (
+        "ctld_trusts_the_deadline_of_idle_gpus",
+        "a leader whose clock is ahead shortens the grace time",
+    ),
     ("model_starts_another_submission", "an early start goes to the job that took its ID"),
     ("model_starts_beside_orphans", "a node gets new jobs while orphaned attempts are terminating"),
     ("model_starts_during_epilogs", "a node gets new jobs while it runs an epilog"),

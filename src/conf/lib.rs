@@ -21,6 +21,7 @@ pub use files::associations;
 pub use files::burst_buffer::BurstConf;
 pub use files::cgroup::CgroupConf;
 pub use files::flurm::{FlurmConf, Peer};
+pub use files::flurm_details::{FlurmDetails, IdleGpuAction, IdleGpuPolicy};
 pub use files::gres::{Detect, GresConf, GresLine};
 pub use files::job_container::JobContainerConf;
 pub use files::mpi::MpiConf;

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use flurm_base::sync::Mutex;
 use flurm_conf::associations::{self, Associations, Parsed};
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf,
-    JobContainerConf, Loader, MpiConf, OciConf, Topologies,
+    BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, FlurmDetails,
+    GresConf, JobContainerConf, Loader, MpiConf, OciConf, Topologies,
 };
 use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
@@ -27,7 +27,7 @@ const CACHED_MAX: usize = 4;
 
 static CONFS: ParseCache<Conf> = ParseCache::new();
 static ASSOCIATIONS: ParseCache<Parsed> = ParseCache::new();
-static FLURM_CONFS: ParseCache<FlurmConf> = ParseCache::new();
+static FLURM_CONFS: ParseCache<FlurmFile> = ParseCache::new();
 static DBD_CONFS: ParseCache<DbdConf> = ParseCache::new();
 static GRES_CONFS: ParseCache<GresConf> = ParseCache::new();
 static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
@@ -48,6 +48,9 @@ pub(crate) enum ConfError {
 }
 
 flurm_base::into_string!(ConfError);
+
+/// The settings of flurm.conf.
+type FlurmFile = (Arc<FlurmConf>, Arc<FlurmDetails>);
 
 /// A file's path and its text or read error.
 type File = (String, Result<String, String>);
@@ -125,20 +128,24 @@ pub(crate) async fn read_flurm_conf<E: Env>(
     env: &E,
     conf_path: &Path,
     conf: &Arc<Conf>,
-) -> Result<Arc<FlurmConf>, ConfError> {
+) -> Result<FlurmFile, ConfError> {
     let path = conf_path.with_file_name("flurm.conf");
+    let parse = |load: Option<Loader<'_>>, root: &str| {
+        let (flurm, details) = FlurmConf::parse_with_details(load, root, conf)?;
+        Ok((Arc::new(flurm), Arc::new(details)))
+    };
     if !exists(env, &path).await? {
-        if let Next::Whole(flurm) = FLURM_CONFS.after(&[], Some(conf)) {
-            return Ok(flurm);
+        if let Next::Whole(file) = FLURM_CONFS.after(&[], Some(conf)) {
+            return Ok(FlurmFile::clone(&file));
         }
-        let flurm = Arc::new(FlurmConf::without_file(conf).map_err(ConfError::Invalid)?);
-        FLURM_CONFS.keep(Vec::new(), Some(conf), &flurm);
-        return Ok(flurm);
+        let file = parse(None, "flurm.conf").map_err(ConfError::Invalid)?;
+        FLURM_CONFS.keep(Vec::new(), Some(conf), &Arc::new(file.clone()));
+        return Ok(file);
     }
-    let parse = |load: Loader<'_>, root: &str| FlurmConf::parse(load, root, conf);
-    let flurm = read(env, &path, Some(conf), &FLURM_CONFS, parse).await?;
-    warn(&flurm.warnings);
-    Ok(flurm)
+    let file =
+        read(env, &path, Some(conf), &FLURM_CONFS, |load, root| parse(Some(load), root)).await?;
+    warn(&file.0.warnings);
+    Ok(FlurmFile::clone(&file))
 }
 
 /// Reads associations.conf beside slurm.conf, where there is one.

@@ -8,10 +8,11 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use flurm_base::{Span, Time, Zone, codec, fnv1a};
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, DbdConf, FlurmConf, NodeState, Parameters, Topologies,
+    BurstConf, CgroupConf, Conf, DbdConf, FlurmConf, FlurmDetails, NodeState, Parameters,
+    Topologies,
 };
-use flurm_ctld::BuildFacts;
 use flurm_ctld::metrics::MetricsAccess;
+use flurm_ctld::{BuildFacts, conf_diff};
 use flurm_model::{AssociationSource, Config, Storage, Tuning};
 use flurm_raft::Member;
 use flurm_rt::{Clock, Env, Ident};
@@ -24,7 +25,8 @@ use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::error::KeyError;
 use crate::auth::error::SettingsError;
-use crate::auth::jwt::JwtKeys;
+use crate::auth::jwt::{self, JwtKeys};
+use crate::auth::keyring::read_key_file;
 use crate::auth::settings::{AuthSettings, JwtFiles, Kind, ProcessIdentity, Role};
 use crate::conf_files::ConfError;
 use crate::conf_files::{
@@ -65,6 +67,9 @@ flurm_base::into_string!(SetupError);
 pub(crate) struct Files {
     pub(crate) conf: Arc<Conf>,
     pub(crate) flurm: Arc<FlurmConf>,
+    pub(crate) details: Arc<FlurmDetails>,
+    /// The SHA-256 of the secret in `DashboardProxySecretFile`; read on controllers only.
+    pub(crate) proxy_secret: Option<[u8; 32]>,
     /// Host and port of each controller.
     endpoints: Vec<(String, u16)>,
     /// Resolved on controllers only.
@@ -94,7 +99,7 @@ impl Files {
             configless::locate_scripts(&mut conf, conf_path);
         }
         resolver.enable(Families::of(&conf));
-        let flurm = read_flurm_conf(env, conf_path, &conf).await?;
+        let (flurm, details) = read_flurm_conf(env, conf_path, &conf).await?;
         let cgroup = match role {
             Role::Controller => read_cgroup_conf(env, conf_path).await?,
             Role::Node => Arc::default(),
@@ -121,13 +126,53 @@ impl Files {
             Role::Controller => read_metrics_keys(env, &conf, &flurm).await?,
             Role::Node => None,
         };
-        Ok(Self { conf, flurm, endpoints, members, cgroup, dbd, topologies, burst, metrics_keys })
+        let proxy_secret =
+            match details.proxy_secret_file.as_ref().filter(|_| role == Role::Controller) {
+                Some(path) => Some(read_proxy_secret(env, &conf, Path::new(path)).await?),
+                None => None,
+            };
+        Ok(Self {
+            conf,
+            flurm,
+            details,
+            proxy_secret,
+            endpoints,
+            members,
+            cgroup,
+            dbd,
+            topologies,
+            burst,
+            metrics_keys,
+        })
+    }
+
+    /// The keys of slurm.conf and flurm.conf that differ in `new`.
+    pub(crate) fn changes_in(&self, new: &Self) -> Vec<conf_diff::Field> {
+        let keys = conf_diff::file_changes((&self.conf, &self.flurm), (&new.conf, &new.flurm));
+        keys.into_iter().chain(conf_diff::detail_changes(&self.details, &new.details)).collect()
     }
 
     /// The controllers as Raft members.
     pub(crate) fn members(&self) -> &[Member] {
         &self.members
     }
+}
+
+async fn read_proxy_secret<E: Env>(
+    env: &E,
+    conf: &Conf,
+    path: &Path,
+) -> Result<[u8; 32], SetupError> {
+    let slurm_uid = uid_of(env, &conf.slurm_user, "SlurmUser").await?;
+    let bytes = read_key_file(env, path, slurm_uid, 0o007).await?;
+    let secret = bytes.trim_ascii();
+    // It must fit into a header.
+    if secret.len() < jwt::KEY_BYTES_MIN || !secret.iter().all(u8::is_ascii_graphic) {
+        let reason =
+            format!("the secret must be one word of at least {} characters", jwt::KEY_BYTES_MIN);
+        return Err(KeyError::Invalid { path: path.to_path_buf(), reason }.into());
+    }
+    Ok(Sha256::digest(secret).into())
 }
 
 async fn read_metrics_keys<E: Env>(

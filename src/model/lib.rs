@@ -47,10 +47,12 @@ pub use cluster::import::Import;
 pub use cluster::orders::Order;
 pub use cluster::receipts::{Receipt, RequestId, RequestPart};
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
+pub use cluster::submit_keys::SubmitKey;
 pub use cluster::version::{
-    CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS, CLUSTER_VERSION_LEASES, CLUSTER_VERSION_LIMITS,
-    CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY,
-    CLUSTER_VERSION_RUN_TIMES, CLUSTER_VERSION_SHAPES, ClusterAct,
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS,
+    CLUSTER_VERSION_LEASES, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST,
+    CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_RUN_TIMES,
+    CLUSTER_VERSION_SHAPES, ClusterAct,
 };
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
@@ -89,6 +91,7 @@ pub use job::dependency::{
 pub use job::evaluation::Evaluation;
 pub use job::expedite::lease::{LeaseHolder, LeaseTerms, Witness};
 pub use job::het::{COMPONENTS_MAX, Het};
+pub use job::idle_gpus::{IdleGpuChange, IdleGpus};
 pub use job::launch_failure::{FailedProlog, LOGIN_FAILURE};
 pub use job::prolog::prolog_flags;
 pub use job::requeue_delay::RequeueDelay;
@@ -146,6 +149,7 @@ pub use resources::oversubscription::Overlap;
 pub use resources::tenants::Tenants;
 pub use resources::tres::{Amounts, BUILT_IN_TRES, GPU_USAGE_TRES};
 pub use services::burst_buffer::{Burst, BurstAct, BurstPool, BurstStage};
+pub use services::cron::transitions::KILL_CRON;
 pub use services::cron::{CRON_JOB, Cron, Crontab};
 pub use services::mail::{MailEvent, mail_types};
 pub use services::programs::{JobProgram, ProgramRules, ProgramsDue};

@@ -18,13 +18,19 @@ device_file() { # path, minor number
 }
 
 # Installs the stand-in for NVML with a model of nvml.c. Its state is in ./nvml, which all may write.
-nvidia_gpus() { # model
-    local index id
-    private_hardware
+nvml_library() { # model
+    local index
     mkdir -m 777 nvml && echo "$1" > nvml/model
     cc -shared -fPIC -Wall -Werror -DSTATE="\"$PWD/nvml\"" -o nvml/libnvidia-ml.so.1 \
         "$(dirname "${BASH_SOURCE[0]}")/nvml.c"
     for index in 0 1 2 3 4 5 6 7; do device_file "/dev/nvidia$index" "$index"; done
+}
+
+# Adds the driver's other files.
+nvidia_gpus() { # model
+    local id
+    private_hardware
+    nvml_library "$1"
     mkdir /proc/driver/nvidia-caps
     for id in 2 3 9 10; do
         printf 'gpu0/gi%d/access %d\ngpu0/gi%d/ci0/access %d\n' \

@@ -6,10 +6,12 @@ mod stdout;
 mod conf_check;
 mod conf_manual;
 mod console;
+mod dashboard;
 pub(crate) mod error;
 mod events;
 pub mod explain;
 mod generate;
+mod logs;
 mod migrate;
 mod operate;
 mod setup;
@@ -77,6 +79,20 @@ enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Print a job's output, also without a shared file system
+    ///
+    /// Reads the file on the job's node, for the job's owner and for administrators.
+    /// With --follow it waits for a pending job, follows a requeue, and ends with
+    /// the job. After `logs`, -f means --follow, and not --conf.
+    #[command(verbatim_doc_comment)]
+    #[command(arg = Arg::new("conf").long("conf").value_name("FILE").help("slurm.conf to use"))]
+    Logs(logs::Options),
+    /// Print a link that signs you in to the web dashboard
+    ///
+    /// The link works once and for two minutes. Its session lasts eight hours, and
+    /// gives access to nothing but the dashboard.
+    #[command(verbatim_doc_comment)]
+    Dashboard,
     /// Query the cluster, a backup or a data directory at a prompt
     ///
     /// Shows jobs, nodes, the backfill plan, job histories and Raft state, and changes
@@ -230,6 +246,8 @@ fn execute(cli: Cli) -> Result<ExitCode, CliError> {
             .map_err(Into::into)
             .and_then(|conf| explain::print(&conf, &job, json))
             .map_err(|source| CliError::Explain { job: job.clone(), source })?,
+        Command::Logs(options) => options.run(&conf?)?,
+        Command::Dashboard => dashboard::run(&conf?)?,
         Command::Events(options) => events::run(&conf?, &options)?,
         Command::Whatif(mut options) => {
             if options.confs.is_empty() {
@@ -293,6 +311,8 @@ mod tests {
             "whatif -f b record -f a one two",
             "-f a -- conf check",
             "version --conf a",
+            "-f a logs -f 1",
+            "logs -f 1 --conf a",
         ] {
             assert_eq!(cli(line).unwrap().conf.as_deref(), Some("a"), "{line}");
         }

@@ -95,13 +95,15 @@ fn inventory(gpus: &[Gpu<'_>]) -> Result<String, NvmlError> {
     Ok(text)
 }
 
-/// The lines of [`flurm_node::gpus::GpuSample::of_lines`]. What a GPU does not support is 0.
+/// The lines of [`flurm_node::gpus::GpuSample::of_lines`]. An unsupported utilization is empty, and other
+/// unsupported values are 0.
 fn use_of(gpus: &[Gpu<'_>]) -> Result<String, NvmlError> {
     let now_ms = u64::try_from(Tokio::new().clock().wall().secs()).unwrap_or(0) * 1_000;
     let since_us = now_ms.saturating_sub(UTILIZATION_WINDOW_MS) * 1_000;
     let mut text = String::new();
     for Gpu { device, minor } in gpus {
-        let busy = device.utilization_rates().map_or(0, |rates| rates.gpu);
+        let busy =
+            device.utilization_rates().map(|rates| rates.gpu.to_string()).unwrap_or_default();
         let memory = device.memory_info().map_or(0, |memory| memory.used);
         let power = device.power_usage().unwrap_or(0);
         let energy = device.total_energy_consumption().unwrap_or(0);

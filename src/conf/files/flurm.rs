@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::Span;
 use serde::{Deserialize, Serialize};
 
+use super::flurm_details::{self, FlurmDetails};
 use crate::Conf;
 use crate::diagnostic::{Diagnostic, Place, Report};
 use crate::keys::table;
@@ -110,14 +111,25 @@ pub struct Peer {
 impl FlurmConf {
     /// The settings when there is no flurm.conf.
     pub fn without_file(conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
-        resolve(&Source::default(), "flurm.conf", conf, Report::default())
+        Ok(Self::parse_with_details(None, "flurm.conf", conf)?.0)
     }
 
     /// Reads flurm.conf at `path`, for the cluster that `conf` describes.
     pub fn parse(load: Loader<'_>, path: &str, conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
+        Ok(Self::parse_with_details(Some(load), path, conf)?.0)
+    }
+
+    /// Like [`Self::parse`], with the newer keys. `load` is `None` if the file does not exist.
+    pub fn parse_with_details(
+        load: Option<Loader<'_>>,
+        path: &str,
+        conf: &Conf,
+    ) -> Result<(Self, FlurmDetails), Vec<Diagnostic>> {
         let mut report = Report::default();
-        let source = source::read(table::FLURM, load, path, &mut report);
-        resolve(&source, path, conf, report)
+        let read = |load| source::read(table::FLURM, load, path, &mut report);
+        let source = load.map(read).unwrap_or_default();
+        let details = flurm_details::resolve(&source, conf, &mut report);
+        Ok((resolve(&source, path, conf, report)?, details))
     }
 
     /// Returns the command to run for a lost node, if there is one.

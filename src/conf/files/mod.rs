@@ -5,6 +5,7 @@ pub(crate) mod blocks;
 pub(crate) mod burst_buffer;
 pub(crate) mod cgroup;
 pub(crate) mod flurm;
+pub(crate) mod flurm_details;
 pub(crate) mod gres;
 pub(crate) mod job_container;
 pub(crate) mod mpi;

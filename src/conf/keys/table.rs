@@ -653,6 +653,8 @@ pub const FLURM: &[Key] = &[
     key("AccountingPort", U16).honoured(),
     key("AccountingStorage", OneOf(words::ACCOUNTING_STORAGE)).default("slurmdbd").honoured(),
     key("Dashboard", Flag).default("no").honoured(),
+    key("DashboardProxySecretFile", Text).honoured(),
+    key("DashboardURL", Text).honoured(),
     key("DataDir", Text).honoured(),
     key("ElectionTimeoutMax", Span).default("400ms").honoured(),
     key("ElectionTimeoutMin", Span).default("200ms").honoured(),
@@ -678,6 +680,21 @@ pub const FLURM: &[Key] = &[
     key("SnapshotEvery", U64).default("10000").honoured(),
     key("TrustAccountingKey", Flag).default("no").honoured(),
     key("Peer", Kind::Line(PEER)).honoured(),
+    key("IdleGpuPolicy", Kind::Line(IDLE_GPU_POLICY)).honoured(),
+];
+
+/// The keys of an `IdleGpuPolicy=` line of flurm.conf.
+pub const IDLE_GPU_POLICY: &[Key] = &[
+    key("Action", OneOf(words::IDLE_GPU_ACTIONS)).default("report").honoured(),
+    key("ExemptAccounts", Text).honoured(),
+    key("ExemptQOS", Text).honoured(),
+    key("ExemptReservations", Text).honoured(),
+    key("ExemptUsers", Text).honoured(),
+    key("GraceTime", Kind::Time).default("15").honoured(),
+    key("IdleTime", Kind::Time).default("30").honoured(),
+    key("OnlyIfNeeded", Flag).default("no").honoured(),
+    key("Partitions", Text).honoured(),
+    key("QOS", Text).honoured(),
 ];
 
 /// The keys of a `Peer=` line of flurm.conf.
@@ -690,16 +707,16 @@ mod tests {
     use crate::keys::key::Status;
     use crate::syntax::value;
 
-    fn tables() -> [&'static [Key]; 18] {
+    fn tables() -> [&'static [Key]; 19] {
         let lines = [NODE, PARTITION, DOWN_NODES, NODE_SET, POWER_ACTION, FRONTEND];
         let [node, partition, down, set, power, front] = lines;
         let others = [GRES, GRES_LINE, CGROUP, TOPOLOGY, SWITCH];
         let [gres, gres_line, cgroup, topology, switch] = others;
-        let own = [GLOBAL, node, partition, down, set, power, front, FLURM, PEER];
-        let [global, node, partition, down, set, power, front, flurm, peer] = own;
+        let own = [GLOBAL, node, partition, down, set, power, front, FLURM, PEER, IDLE_GPU_POLICY];
+        let [global, node, partition, down, set, power, front, flurm, peer, idle] = own;
         [
             global, node, partition, down, set, power, front, flurm, peer, gres, gres_line, cgroup,
-            topology, switch, OCI, BLOCK, BURST, MPI,
+            topology, switch, OCI, BLOCK, BURST, MPI, idle,
         ]
     }
 

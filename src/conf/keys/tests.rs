@@ -61,7 +61,7 @@ fn releases(key: &Key) -> String {
 }
 
 fn section(out: &mut String, title: &str, keys: &[Key]) {
-    let own = std::ptr::eq(keys, table::FLURM) || std::ptr::eq(keys, table::PEER);
+    let own = title.ends_with("flurm.conf");
     write!(out, "\n### {title}\n").unwrap();
     if own {
         out.push_str("\n| key | values | default |\n|---|---|---|\n");
@@ -99,6 +99,7 @@ fn manual() -> String {
     section(&mut out, "Keys of oci.conf", table::OCI);
     section(&mut out, "Keys of flurm.conf", table::FLURM);
     section(&mut out, "Keys of a Peer line of flurm.conf", table::PEER);
+    section(&mut out, "Keys of an IdleGpuPolicy line of flurm.conf", table::IDLE_GPU_POLICY);
     out
 }
 

@@ -68,6 +68,9 @@ pub const ACCOUNTING_STORE: Words = &[
 /// flurm.conf's `LogFormat`.
 pub const LOG_FORMATS: Words = &[("text", 0), ("json", 1)];
 
+/// `Action` of flurm.conf's `IdleGpuPolicy`.
+pub const IDLE_GPU_ACTIONS: Words = &[("report", 0), ("warn", 1), ("cancel", 2), ("requeue", 3)];
+
 /// flurm.conf's `AccountingStorage`.
 pub const ACCOUNTING_STORAGE: Words = &[("slurmdbd", 0), ("embedded", 1)];
 

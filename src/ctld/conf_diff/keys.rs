@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::hostlist;
 use flurm_conf::associations::{Association, Limits, Qos};
-use flurm_conf::{Conf, FlurmConf};
+use flurm_conf::{Conf, FlurmConf, FlurmDetails};
 use flurm_model::{ControllerConf, Multifactor, NodeConf, PartitionConf, Settings};
 
 use super::Field;
@@ -173,6 +173,15 @@ fn flurm(old: &FlurmConf, new: &FlurmConf) -> Vec<Field> {
         "LogFormat=json" => log_json, "Metrics" => metrics,
         "TrustAccountingKey" => trust_accounting_key,
     )
+}
+
+/// Like [`file_changes`], for the newer keys of flurm.conf.
+pub fn detail_changes(old: &FlurmDetails, new: &FlurmDetails) -> Vec<Field> {
+    let policies =
+        (old.idle_gpu_policies != new.idle_gpu_policies).then(|| opaque("IdleGpuPolicy"));
+    let url = field("DashboardURL", &old.dashboard_url, &new.dashboard_url);
+    let secret = field("DashboardProxySecretFile", &old.proxy_secret_file, &new.proxy_secret_file);
+    [url, secret, policies].into_iter().flatten().collect()
 }
 
 /// Compares the keys of two versions of slurm.conf and flurm.conf, replicated or not.

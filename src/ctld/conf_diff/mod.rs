@@ -15,7 +15,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use keys::file_changes;
+pub use keys::{detail_changes, file_changes};
 pub use preview::{AffectedJob, JobEffect, Preview};
 pub use rollback::{HistoryEntry, Rollback, check_files, history, rollback_config};
 

@@ -174,7 +174,7 @@ impl Deriver {
         if kind == EventType::JobSubmitted && job.hold != Hold::None {
             self.held.insert(id);
         }
-        self.push_job(kind, job, detail);
+        self.push_job(kind, job, detail, cluster);
     }
 
     /// Reports holds and releases, whatever caused them.
@@ -196,7 +196,7 @@ impl Deriver {
             let has_changed = if is_held { self.held.insert(id) } else { self.held.remove(&id) };
             if let Some(job) = job.filter(|_| has_changed) {
                 let kind = if is_held { EventType::JobHeld } else { EventType::JobReleased };
-                self.push_job(kind, job, Detail::None);
+                self.push_job(kind, job, Detail::None, cluster);
             }
         }
     }
@@ -235,12 +235,12 @@ impl Deriver {
                 // Cancelled pending tasks leave no record but the shorter meta record.
                 && cancelled.is_none_or(|array| id == array && job.tasks_waiting() > 0)
             {
-                self.push_job(EventType::JobChanged, job, Detail::None);
+                self.push_job(EventType::JobChanged, job, Detail::None, cluster);
             }
         }
     }
 
-    fn push_job(&mut self, kind: EventType, job: &Job, detail: Detail) {
+    fn push_job(&mut self, kind: EventType, job: &Job, detail: Detail, cluster: &Cluster) {
         let shared = self.labels.take().filter(|labels| labels.fit(job));
         let labels = shared.unwrap_or_else(|| Arc::new(Labels::of(job)));
         self.labels = Some(Arc::clone(&labels));
@@ -259,6 +259,9 @@ impl Deriver {
             member: task.or(job.het.as_ref().map(|het| het.offset)),
             state: job.base,
             reason: job.reason,
+            has_idle_gpus: cluster.idle_gpus(job).is_some_and(|finding| {
+                finding.attempt == job.attempt || kind == EventType::JobRequeued
+            }),
             restarts: job.restarts,
             nodes,
             detail,

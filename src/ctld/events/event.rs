@@ -172,7 +172,11 @@ impl Event {
         self.nodes = job.nodes.as_deref().map(str::to_owned);
         self.state = Some(crate::plugins::mail::state(job.state).to_owned());
         self.restarts = Some(job.restarts).filter(|restarts| *restarts > 0);
-        self.reason = (job.reason != Reason::None).then(|| job.reason.text().to_owned());
+        self.reason = match job.reason {
+            _ if job.has_idle_gpus => Some("IdleGPUs".to_owned()),
+            Reason::None => None,
+            reason => Some(reason.text().to_owned()),
+        };
     }
 
     /// The fields as `Key=value` pairs on one line, without time, cursor and type. A value that is

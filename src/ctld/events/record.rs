@@ -103,6 +103,8 @@ pub(super) struct JobRecord {
     pub(super) member: Option<u32>,
     pub(super) state: JobBase,
     pub(super) reason: Reason,
+    /// Whether the idle GPU policy has found the job idle, or has ended it.
+    pub(super) has_idle_gpus: bool,
     pub(super) restarts: u16,
     /// The allocated nodes, as a hostlist expression.
     pub(super) nodes: Option<NodeName>,

@@ -15,17 +15,17 @@ use crate::explain::{Explanation, JobExplanation};
 use crate::job::target::{Found, Target};
 
 /// The jobs that a job ID expression selects.
-pub(super) struct Named<'a> {
-    pub(super) job: &'a Job,
+pub(crate) struct Named<'a> {
+    pub(crate) job: &'a Job,
     /// The task, if it is one of the pending tasks of `job`.
     task: Option<u32>,
     /// Whether it names an array or hetjob as a whole.
-    pub(super) is_whole: bool,
+    pub(crate) is_whole: bool,
 }
 
 impl<'a> Named<'a> {
     /// Resolves `id` without checking access. A list of tasks names the whole array.
-    pub(super) fn find(cluster: &'a Cluster, id: &str) -> Result<Option<Self>, QueryError> {
+    pub(crate) fn find(cluster: &'a Cluster, id: &str) -> Result<Option<Self>, QueryError> {
         let target = Target::parse(id, cluster.settings().array_size_max()).map_err(|_| {
             let id = shortened(id);
             QueryError::invalid(format!("`{id}` is not a job ID such as 12, 12_3 or 12+1"))
@@ -58,7 +58,7 @@ impl<'a> Named<'a> {
         named.filter(|named| viewer.visibility.job(named.job)).ok_or_else(|| not_found(id))
     }
 
-    pub(super) fn id(&self) -> String {
+    pub(crate) fn id(&self) -> String {
         match self.task {
             Some(task) => format!("{}_{task}", self.job.id),
             None => names::job_id(self.job),

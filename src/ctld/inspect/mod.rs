@@ -26,10 +26,11 @@ mod unit;
 mod usage;
 
 pub use dispatch::{job_fields, node_fields};
+pub(crate) use job_detail::Named;
 pub use jobs::job_states;
 pub use names::job_state_name;
 pub(crate) use names::node_state;
-pub use nodes::node_states;
+pub use nodes::{node_gpus, node_states};
 pub use query::{
     CountQuery, ErrorKind, ListQuery, PAGE_DEFAULT, PAGE_MAX, Query, QueryError, Selection,
 };

@@ -164,14 +164,28 @@ pub(super) fn cpus_allocated(viewer: &Viewer<'_>, node: &Node) -> u32 {
 }
 
 pub(super) fn gpus(viewer: &Viewer<'_>, node: &Node) -> u64 {
-    let parts = viewer.cluster.gres_of(&node.conf.name).iter();
-    parts.filter(|part| part.name == "gpu").map(|part| part.count).fold(0, u64::saturating_add)
+    configured_gpus(viewer.cluster, node)
 }
 
 pub(super) fn gpus_allocated(viewer: &Viewer<'_>, node: &Node) -> u64 {
-    let uses = viewer.cluster.held_gres(&node.conf.name).filter(|_| !node.is_down());
+    held_gpus(viewer.cluster, node)
+}
+
+fn configured_gpus(cluster: &Cluster, node: &Node) -> u64 {
+    let parts = cluster.gres_of(&node.conf.name).iter();
+    parts.filter(|part| part.name == "gpu").map(|part| part.count).fold(0, u64::saturating_add)
+}
+
+fn held_gpus(cluster: &Cluster, node: &Node) -> u64 {
+    let uses = cluster.held_gres(&node.conf.name).filter(|_| !node.is_down());
     let gpus = uses.as_deref().into_iter().flatten().filter(|((name, _), _)| name == "gpu");
     gpus.map(|(_, used)| used.count).fold(0, u64::saturating_add)
+}
+
+/// The configured and the allocated GPUs of each node of a map.
+pub fn node_gpus(cluster: &Cluster, map: &NodeMap) -> (Vec<u64>, Vec<u64>) {
+    let counts = |node| (configured_gpus(cluster, node), held_gpus(cluster, node));
+    map.names.iter().map(|name| cluster.node(name).map_or((0, 0), counts)).unzip()
 }
 
 pub(super) fn detail(session: &Session<'_>, name: &str) -> Result<NodeDetail, QueryError> {

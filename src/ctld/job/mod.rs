@@ -18,6 +18,7 @@ pub(crate) mod step_create;
 pub(crate) mod step_response;
 pub(crate) mod steps;
 pub(crate) mod submit;
+pub(crate) mod submit_key;
 pub(crate) mod suspend;
 pub(crate) mod target;
 pub(crate) mod task_errors;

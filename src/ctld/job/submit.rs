@@ -76,10 +76,13 @@ pub fn batch_job(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<JobSpec, R
     if desc.environment.is_empty() {
         return Err(Refused::plain(ENVIRONMENT_MISSING));
     }
+    // A job that submits others must not pass its key on to them.
+    let mut environment = strings(&desc.environment);
+    environment.retain(|entry| super::submit_key::key_in(entry).is_none());
     let batch = Batch {
         script,
         argv: strings(&desc.argv),
-        environment: strings(&desc.environment).into(),
+        environment: environment.into(),
         spank_environment: strings(&desc.spank_job_env),
     };
     job(desc, submitter, Some(Arc::new(batch)))

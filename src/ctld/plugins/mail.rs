@@ -57,6 +57,17 @@ impl ViewContext<'_> {
         })
     }
 
+    /// Returns the invocation that warns a job's owner of its idle GPUs, whatever its `--mail-type`.
+    pub fn idle_gpu_mail(&self, job: &Job, warning: &str) -> Option<MailProgCall> {
+        let to = Some(self.mail_user(job)).filter(|to| !to.starts_with('-'))?;
+        let mut environment = self.job_environment(job, None);
+        environment.push("SLURM_JOB_MAIL_TYPE=Idle GPUs".to_owned());
+        environment.push(format!("SLURM_JOB_STATE={}", state(job.base)));
+        let subject =
+            format!("Slurm Job_id={} Name={} Idle GPUs. {warning}", job.id, job.spec.name);
+        Some(MailProgCall { to, subject, environment })
+    }
+
     fn mail_environment(&self, job: &Job, event: &MailEvent) -> Vec<String> {
         let ended = event.kind & (mail_types::END | mail_types::FAIL) != 0;
         let status = ended.then_some(event.of_array.map_or(event.exit_status, |_| job.exit_status));

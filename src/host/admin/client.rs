@@ -9,6 +9,7 @@ use flurm_conf::{Conf, Diagnostic, FlurmConf, Severity};
 use flurm_rt::{AsyncRuntime, Env, Net};
 use flurm_wire::{AuthBlock, Errno, Header, Release, frame};
 use futures_util::future::select_ok;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{DaemonInfo, Endpoint, MSG_TYPE, Request};
@@ -83,7 +84,7 @@ impl<E: Env> Client<E> {
             read => (read?, None),
         };
         // A login node need not have flurm.conf; the controllers name each other too.
-        let flurm = read_flurm_conf(&env, conf_path, &conf).await.ok();
+        let flurm = read_flurm_conf(&env, conf_path, &conf).await.ok().map(|(flurm, _)| flurm);
         let slurm_uid = uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
         let settings =
             AuthSettings::of(&env, &conf, conf_path, slurm_uid, &caller.own, Role::Node).await?;
@@ -188,6 +189,19 @@ impl<E: Env> Client<E> {
         self.open(to, request, wait).await.map(|(reply, _)| reply)
     }
 
+    /// Like [`Self::call`], for a request of a user.
+    ///
+    /// # Errors
+    /// The controller does not reply within `wait`, or refuses.
+    pub async fn call_user<T: DeserializeOwned>(
+        &self,
+        to: &Endpoint,
+        request: &super::user::UserRequest,
+        wait: Duration,
+    ) -> Result<T, CallError> {
+        self.open(to, request, wait).await.map(|(reply, _)| reply)
+    }
+
     /// Sends a request to the first controller that responds, which passes it to the leader
     /// if necessary.
     ///
@@ -213,7 +227,7 @@ impl<E: Env> Client<E> {
     pub(super) async fn open<T: DeserializeOwned>(
         &self,
         to: &Endpoint,
-        request: &Request,
+        request: &(impl Serialize + Sync),
         wait: Duration,
     ) -> Result<(T, <E::Net as Net>::Stream), CallError> {
         let addr = self.resolver.resolve(&to.host, to.port).await;
@@ -230,8 +244,8 @@ impl<E: Env> Client<E> {
 /// Returns whether some controller reports at least this cluster version within `wait`.
 pub(crate) async fn reaches_version<E: Env>(setup: &Setup<E>, version: u8, wait: Duration) -> bool {
     let ask = |to: Endpoint| async move {
-        let status =
-            call_as::<E, super::ControllerStatus>(setup, &to, &Request::Status, wait).await;
+        let status: Result<super::ControllerStatus, _> =
+            call_as(setup, &to, &Request::Status, wait).await;
         status.ok().map(|status| status.cluster_version).filter(|found| *found != 0).ok_or(())
     };
     let calls = controllers(&setup.conf(), None).into_iter().map(|to| Box::pin(ask(to)));
@@ -240,10 +254,10 @@ pub(crate) async fn reaches_version<E: Env>(setup: &Setup<E>, version: u8, wait:
 }
 
 /// Like [`Client::call`], with the identity and the loaded keys of a daemon.
-pub(super) async fn call_as<E: Env, T: DeserializeOwned>(
+pub(crate) async fn call_as<E: Env, T: DeserializeOwned>(
     setup: &Setup<E>,
     to: &Endpoint,
-    request: &Request,
+    request: &(impl Serialize + Sync),
     wait: Duration,
 ) -> Result<T, CallError> {
     let addr = setup.resolve(&to.host, to.port).await.map_err(CallError::Unreachable)?;
@@ -257,7 +271,7 @@ pub(super) async fn call_as<E: Env, T: DeserializeOwned>(
 pub(super) async fn call_unsigned<E: Env, T: DeserializeOwned>(
     setup: &Setup<E>,
     to: &Endpoint,
-    request: &impl serde::Serialize,
+    request: &impl Serialize,
     wait: Duration,
 ) -> Result<T, CallError> {
     let addr = setup.resolve(&to.host, to.port).await.map_err(CallError::Unreachable)?;

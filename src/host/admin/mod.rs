@@ -3,6 +3,7 @@
 //! They use a daemon's Slurm port and authentication, with a message type that Slurm does not have.
 //! Bodies are JSON, so that tools and daemons of different releases understand each other.
 
+pub(crate) mod admission;
 pub mod backup;
 mod client;
 pub mod drift;
@@ -11,16 +12,18 @@ pub mod events;
 mod executable;
 pub mod health;
 pub mod lease;
+pub(crate) mod node;
 mod protocol;
 mod refusal;
 pub mod upgrade;
+pub mod user;
 
 pub use client::{CallError, Client};
-pub(crate) use client::{controllers, reaches_version};
+pub(crate) use client::{call_as, controllers, reaches_version};
 pub use executable::{Build, Executable, Linked, Liveness};
 pub(crate) use executable::{check_installed, describe};
 pub use protocol::{
     ControllerStatus, DaemonInfo, DaemonList, Daemons, DigestCheck, Endpoint, Request, Verification,
 };
-pub(crate) use protocol::{Json, MSG_TYPE, NODE_NAMES_MAX, json, parse, send_reply};
+pub(crate) use protocol::{Json, MSG_TYPE, NODE_NAMES_MAX, json, parse, parse_newer, send_reply};
 pub use refusal::RefusalCode;

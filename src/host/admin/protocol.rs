@@ -1,9 +1,11 @@
-//! Requests and replies. Add only variants, and fields that have a default.
+//! Requests and replies. These types are released: new requests go into [`super::user`] or
+//! [`super::node`], and new fields need a default.
 
 use std::time::Duration;
 
 use flurm_rt::{Env, Net};
 use flurm_wire::{Frame, Header, Release, frame};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Build;
@@ -249,6 +251,15 @@ pub(crate) fn parse<E: Env>(
         return Err(RequestError::PermissionDenied);
     }
     Ok(request)
+}
+
+/// Decodes a request as one of a newer type, if [`parse`] has failed only because it does not know it.
+pub(crate) fn parse_newer<T: DeserializeOwned>(
+    parsed: &Result<Request, RequestError>,
+    frame: &Frame<'_>,
+) -> Option<T> {
+    let is_unknown = matches!(parsed, Err(RequestError::Unknown(_)));
+    is_unknown.then(|| serde_json::from_slice(frame.body).ok())?
 }
 
 /// Sends a reply, and returns whether it was written.

@@ -475,6 +475,19 @@ impl<E: Env> Auth<E> {
         self.jwt.as_ref()?.issue(user_name, self.env.clock().wall(), lifespan_s)
     }
 
+    /// The key of the dashboard's session tokens. It is derived from that of auth/jwt, so RPCs refuse them.
+    pub(crate) fn session_keys(&self) -> Option<JwtKeys> {
+        let key = self.jwt.as_ref()?.shared.as_ref()?;
+        let derived =
+            Sha256::new().chain_update("dashboard session\0").chain_update(key).finalize();
+        Some(JwtKeys { shared: Some(derived.to_vec()), ..JwtKeys::default() })
+    }
+
+    /// Looks up a user whom the caller has authenticated.
+    pub(crate) async fn named_user(&self, name: &str) -> Result<Verified, Unverified> {
+        Ok(verified(Kind::Jwt, self.user(name).await?))
+    }
+
     /// Whether `other` has the same keys.
     pub fn has_keys_of(&self, other: &Self) -> bool {
         self.jwt == other.jwt && self.slurm == other.slurm

@@ -24,6 +24,7 @@ mod metrics;
 pub(crate) mod observers;
 pub(crate) mod once;
 pub(crate) mod orders;
+mod own_job;
 pub(crate) mod passwd;
 pub(crate) mod peers;
 pub(crate) mod quorum;

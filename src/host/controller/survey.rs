@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use flurm_base::{Span, codec};
 use flurm_model::FilesStamp;
-use flurm_rt::{AsyncRuntime, Env};
+use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use crate::controller::dashboard::sign_in::SecretDigest;
 use crate::controller::digest::Digest;
 use crate::controller::handover;
 use crate::controller::leader::fitness;
@@ -42,6 +43,8 @@ pub(crate) enum Question {
     HandOver(u64),
     /// For how many bytes of job data does your disk have room?
     Room,
+    /// Have you issued a sign-in link with this UID and digest? It is then used up.
+    RedeemLink(u32, SecretDigest),
 }
 
 /// The answer to the [`Question`] of the same name.
@@ -55,6 +58,7 @@ pub(crate) enum Answer {
     Digest(Digest),
     Index(u64),
     Room(u64),
+    Redeemed(bool),
 }
 
 /// Asks one controller, which may be this one. Returns `None` if it does not answer.
@@ -123,6 +127,10 @@ async fn answer<E: Env>(controller: &Controller<E>, question: &Question) -> Opti
         Question::ReadIndex => controller.raft().read_barrier().await.ok().map(Answer::Index),
         Question::Candidacy => handover::candidacy(controller).await.map(Answer::Index),
         Question::Room => super::disk_room::measure(controller).await.map(Answer::Room),
+        Question::RedeemLink(uid, secret) => {
+            let now = controller.env().clock().monotonic();
+            Some(Answer::Redeemed(controller.local().links.redeem(*uid, secret, now)))
+        }
         // Only a peer asks this; see `serve`.
         Question::HandOver(_) => None,
     }

@@ -20,7 +20,7 @@ impl Request {
         &self.0.method
     }
 
-    /// Whether the method is the one for its path: POST for the dashboard's actions, and otherwise
+    /// Whether the method is the one for its path: POST for the dashboard's actions and sign-in, and otherwise
     /// GET or HEAD.
     pub(super) fn has_allowed_method(&self) -> bool {
         match self.is_action() {
@@ -29,9 +29,9 @@ impl Request {
         }
     }
 
-    /// Whether it is for the one path that changes anything.
+    /// Whether it is for a path that changes anything.
     pub(super) fn is_action(&self) -> bool {
-        self.path() == "/dashboard/api/action"
+        ["/dashboard/api/action", "/dashboard/api/sign-in"].contains(&self.path())
     }
 
     /// The path, without the query and not percent-decoded.

@@ -6,8 +6,10 @@ use flurm_base::Span;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 
 use crate::admin::error::RequestError;
+use crate::admin::node::{NodeQuery, NodeRequest};
 use crate::admin::{self, Build, Request, json};
-use crate::node::job::attempts;
+use crate::node::job::{attempts, output};
+use crate::node::resources::{device_monitor, usage_sampler};
 use crate::node::state::NodeDaemon;
 
 /// How long a reload waits for prologs, epilogs, launches and broadcasts to finish.
@@ -50,6 +52,24 @@ pub(crate) async fn serve<E: Env>(
     if reloads && reply.is_ok() {
         daemon.end();
     }
+}
+
+/// Answers a controller's query.
+pub(crate) async fn serve_query<E: Env>(
+    daemon: &NodeDaemon<E>,
+    stream: &mut <E::Net as Net>::Stream,
+    request: NodeRequest,
+) {
+    daemon.startup().opened().await;
+    let reply = match request.query {
+        _ if request.node.as_str() != daemon.conf().name => {
+            Err(format!("this is node {}", daemon.conf().name))
+        }
+        NodeQuery::Output(query) => json(output::read(daemon, &query).await),
+        NodeQuery::Usage(job) => json(usage_sampler::series(daemon, job).await),
+        NodeQuery::IdleGpus => json(device_monitor::idle_gpus(daemon)),
+    };
+    admin::send_reply::<E>(stream, &reply).await;
 }
 
 /// Answers a request without a credential, which can only renew a lease.

@@ -92,6 +92,32 @@ pub(crate) async fn accept<E: Env>(daemon: NodeDaemon<E>, mut listener: <E::Net 
     }
 }
 
+/// Serves a request of `flurm`, or a controller's query.
+async fn tool<E: Env>(
+    daemon: &NodeDaemon<E>,
+    (mut connection, active): (Connection, Active),
+    mut stream: <E::Net as Net>::Stream,
+    verified: Result<(Frame<'_>, Verified), Unverified>,
+) {
+    let auth = daemon.setup().auth();
+    let (request, query) = match verified {
+        Ok((frame, sender)) => {
+            let request = crate::admin::parse(&auth, &frame, &sender);
+            let query = crate::admin::parse_newer(&request, &frame);
+            (request, query.filter(|_| auth.is_slurm_user(sender.identity.uid)))
+        }
+        Err(refused) => (Err(RequestError::Unauthenticated(refused.text)), None),
+    };
+    if let Some(query) = query {
+        // It may wait for a file system, and must delay neither the controllers' orders nor a reload.
+        connection.release();
+        drop(active);
+        return admin::serve_query(daemon, &mut stream, query).await;
+    }
+    let _active = Some(active).filter(|_| !matches!(request, Ok(Request::Reload { .. })));
+    admin::serve(daemon, &mut stream, request).await;
+}
+
 async fn session<E: Env>(
     daemon: &NodeDaemon<E>,
     (mut connection, active): (Connection, Active),
@@ -136,12 +162,7 @@ async fn session<E: Env>(
     };
     let verified = request.authenticate::<E>(&mut connection, &mut stream, claim).await;
     if msg_type == crate::admin::MSG_TYPE {
-        let auth = daemon.setup().auth();
-        let request = verified
-            .map_err(|refused| RequestError::Unauthenticated(refused.text))
-            .and_then(|(frame, sender)| crate::admin::parse(&auth, &frame, &sender));
-        let _active = Some(active).filter(|_| !matches!(request, Ok(Request::Reload { .. })));
-        return Box::pin(admin::serve(daemon, &mut stream, request)).await;
+        return Box::pin(tool(daemon, (connection, active), stream, verified)).await;
     }
     let reply = match verified {
         Ok((frame, verified)) => {

@@ -37,7 +37,7 @@ use crate::auth::sack;
 use crate::auth::settings::Role;
 use crate::lookup::hosts::Families;
 use crate::node::job::{attempts, namespace};
-use crate::node::resources::{device_monitor, energy};
+use crate::node::resources::{device_monitor, energy, usage_sampler};
 use crate::task::detach;
 
 /// How long a reloaded daemon leaves requests in the backlog while it registers. It would have to
@@ -88,8 +88,9 @@ pub async fn run_as<E: Env>(
     }
     daemon.startup().set_closed(false);
     detach::<E>(reconfigure::run(daemon.clone()));
-    detach::<E>(device_monitor::run(daemon.clone()));
+    device_monitor::start(&daemon);
     detach::<E>(energy::run(daemon.clone()));
+    usage_sampler::start(&daemon);
     if daemon.setup().auth().serves_tokens() {
         let path = daemon.setup().sack_socket().unwrap_or_else(|| sack::NODE_SOCKET.into());
         detach::<E>(sack::run(env.clone(), daemon.setup().auth_cell().clone(), path, Role::Node));

@@ -4,6 +4,7 @@ use flurm_rt::Env;
 
 use crate::configless::cache;
 use crate::node::job::attempts;
+use crate::node::resources::{device_monitor, usage_sampler};
 use crate::node::state::NodeDaemon;
 use crate::node::{register, spank, trial};
 use crate::task::detach;
@@ -35,6 +36,8 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             tracing::error!("could not reload node resources, keeping the old ones: {text}");
         }
         daemon.begin_edition();
+        device_monitor::start(&daemon);
+        usage_sampler::start(&daemon);
         register_again(&daemon);
         attempts::reload_stepd_keys(&daemon).await;
         if let Err(text) = spank::start(&daemon).await {

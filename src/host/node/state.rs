@@ -22,6 +22,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Fs, Mutex as AsyncMutex};
 
 use super::error::NodeError;
 use crate::admin::Executable;
+use crate::admin::admission::Admission;
 use crate::auth::keyring::KeyFiles;
 use crate::auth::settings::{Kind, ProcessIdentity, Role};
 use crate::conf_files::read_topology;
@@ -35,6 +36,8 @@ use crate::node::job::signal_history::SignalHistory;
 use crate::node::job::steps::Interrupts;
 use crate::node::lease::Leases;
 use crate::node::metrics::NodeMetrics;
+use crate::node::resources::device_monitor::DeviceMonitor;
+use crate::node::resources::usage_sampler::UsageSampler;
 use crate::node::resources::{binding, cgroup, gres};
 use crate::node::spank::SlurmdContext;
 use crate::notify::Notify;
@@ -177,6 +180,9 @@ struct Inner<E: Env> {
     address: Mutex<NodeAddress>,
     topology: Topology,
     gauge: Gauge<E>,
+    usage: UsageSampler,
+    devices: DeviceMonitor,
+    output_readers: Admission,
     spank: SlurmdContext<E>,
     executable: Arc<dyn Executable>,
     /// Closed until the daemon has started. Only requests about leases do not wait for it.
@@ -314,6 +320,9 @@ impl<E: Env> NodeDaemon<E> {
                 address: Mutex::default(),
                 topology,
                 gauge: Gauge::default(),
+                usage: UsageSampler::default(),
+                devices: DeviceMonitor::default(),
+                output_readers: Admission::default(),
                 spank: SlurmdContext::default(),
                 executable,
                 startup,
@@ -387,6 +396,18 @@ impl<E: Env> NodeDaemon<E> {
     /// The energy meter.
     pub(crate) fn gauge(&self) -> &Gauge<E> {
         &self.inner.gauge
+    }
+
+    pub(crate) fn usage(&self) -> &UsageSampler {
+        &self.inner.usage
+    }
+
+    pub(crate) fn devices(&self) -> &DeviceMonitor {
+        &self.inner.devices
+    }
+
+    pub(crate) fn output_readers(&self) -> &Admission {
+        &self.inner.output_readers
     }
 
     /// The SPANK plugins of the slurmd context.

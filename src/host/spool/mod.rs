@@ -95,6 +95,11 @@ impl Spool {
         self.run.join(GPU_SAMPLE)
     }
 
+    /// The directory of the jobs' usage series.
+    pub(crate) fn usage_series(&self) -> PathBuf {
+        self.root.join("series")
+    }
+
     /// The controller record; absent for flurmctld with only the static TRES.
     pub(crate) fn controller(&self) -> PathBuf {
         self.root.join(CONTROLLER)

@@ -109,9 +109,13 @@ impl Cluster {
         // The handlers of commands without a time do not read it.
         let at = command.at().unwrap_or(self.updated.jobs);
         let cx = &mut Context { at, events: &mut events, addition };
-        let outcome = match self.version() < CLUSTER_VERSION_LIMITS {
-            true => compat_rules::dispatch(self, cx, command),
-            false => self.dispatch_and_reprice(cx, command),
+        let outcome = match addition {
+            _ if self.version() < CLUSTER_VERSION_LIMITS => {
+                compat_rules::dispatch(self, cx, command)
+            }
+            Some(Addition::SubmitKey(key)) => self.submit_once(cx, key, command),
+            Some(Addition::IdleGpus(change)) => self.apply_idle_gpus(cx, change, command),
+            _ => self.dispatch_and_reprice(cx, command),
         };
         let reply = outcome.unwrap_or_else(Reply::Refused);
         // Re-evaluate the dependents of each job that started or ended. This can append events, so

@@ -14,6 +14,7 @@ pub(crate) mod orders;
 pub(crate) mod pool;
 pub(crate) mod receipts;
 pub(crate) mod snapshot;
+pub(crate) mod submit_keys;
 pub(crate) mod table;
 #[cfg(test)]
 mod tests;
@@ -148,6 +149,9 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
     pub(crate) setting_details: Shared<crate::SettingDetails>,
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) submit_keys: submit_keys::SubmitKeys,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]

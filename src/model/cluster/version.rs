@@ -43,7 +43,7 @@ pub const CLUSTER_VERSION_LEASES: u8 = 25;
 pub const CLUSTER_VERSION_RUN_TIMES: u8 = 26;
 /// The version from which the state has [additions](crate::Addition) and the details of jobs, and
 /// tells whether it [predates](Cluster::predates_limits) version 22.
-pub(crate) const CLUSTER_VERSION_DETAILS: u8 = 27;
+pub const CLUSTER_VERSION_DETAILS: u8 = 27;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

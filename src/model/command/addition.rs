@@ -38,6 +38,10 @@ pub enum Addition {
     /// For [`Command::Schedule`] and [`Command::ScheduleSelected`] that were planned before a
     /// submission was committed: its key. The command is stale unless it starts that job.
     Submission(RequestKey),
+    /// For the submission of a batch job or a hetjob: its user's key.
+    SubmitKey(crate::SubmitKey),
+    /// A decision of the idle GPU policy.
+    IdleGpus(crate::IdleGpuChange),
 }
 
 /// The settings from cluster version 27. Stored: append fields.
@@ -52,9 +56,11 @@ impl Addition {
     /// The cluster version from which it can be proposed.
     pub const fn version_needed(&self) -> u8 {
         match self {
-            Self::Settings(_) | Self::StepKiller(_) | Self::Submission(_) => {
-                crate::cluster::version::CLUSTER_VERSION_DETAILS
-            }
+            Self::Settings(_)
+            | Self::StepKiller(_)
+            | Self::Submission(_)
+            | Self::SubmitKey(_)
+            | Self::IdleGpus(_) => crate::cluster::version::CLUSTER_VERSION_DETAILS,
         }
     }
 }

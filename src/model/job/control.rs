@@ -302,7 +302,7 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    fn check_requeue(&self, job: &Job) -> Result<(), Refusal> {
+    pub(crate) fn check_requeue(&self, job: &Job) -> Result<(), Refusal> {
         let placed = job.partitions.iter().any(|name| self.partitions.contains_key(name));
         if !placed || job.spec.requeue != Some(true) {
             return Err(Refusal::from(Errno::Disabled));

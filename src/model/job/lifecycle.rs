@@ -207,6 +207,7 @@ impl Cluster {
         self.forget_failed_prolog(at, id);
         self.remember_billing(at, id);
         self.remember_selection(at, id);
+        self.remember_batch_host(at, id);
         self.forget_deleted_reservations(at, id);
         self.restore_request(at, id);
         self.expedite_or_hold(at, id);

@@ -9,6 +9,7 @@ mod end_time;
 pub(crate) mod evaluation;
 pub(crate) mod expedite;
 pub(crate) mod het;
+pub(crate) mod idle_gpus;
 mod last_attempt;
 mod last_tried;
 pub(crate) mod launch_failure;

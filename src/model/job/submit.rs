@@ -468,6 +468,7 @@ impl Cluster {
 
     pub(crate) fn purge_requests(&mut self, at: Time) {
         self.receipts.expire(at);
+        self.submit_keys.expire(at);
         while self.index.requests_by_age.get_min().is_some_and(|it| it.0 + REQUEST_AGE_MAX <= at) {
             self.forget_oldest_request();
         }

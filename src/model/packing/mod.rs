@@ -102,10 +102,15 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_PACKING || !command.may_add_batches() {
             return None;
         }
-        let (mut command, mut packer) = (Box::new(command.clone()), Packer::new(self, packing));
+        let (mut command, addition) = match command {
+            Command::Packed { texts, command } => (command.clone(), Some(texts.addition.clone()?)),
+            plain => (Box::new(plain.clone()), None),
+        };
+        let mut packer = Packer::new(self, packing);
         let specs = command.added_specs().into_iter();
         let count = specs.map(|spec| usize::from(packer.pack(spec))).sum::<usize>();
-        (count > 0).then(|| Command::Packed { texts: packer.into_texts(), command })
+        let texts = CommandTexts { addition, ..packer.into_texts() };
+        (count > 0).then_some(Command::Packed { texts, command })
     }
 
     /// Applies the command of a [`Command::Packed`].

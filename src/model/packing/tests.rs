@@ -38,7 +38,7 @@ fn with_batch(script: String, environment: Vec<String>) -> JobSpec {
 }
 
 /// A job of a workflow: 6 KB of environment and 4 KB of script, which name its directory.
-fn workflow_job(workflow: u64, number: u64) -> JobSpec {
+pub(crate) fn workflow_job(workflow: u64, number: u64) -> JobSpec {
     let name = format!("sample_{number}");
     let work_dir = format!("/scratch/{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     let mut environment = lines(2 * workflow, 92);

@@ -2,6 +2,7 @@
 
 pub mod amd;
 mod assigned;
+mod idle;
 mod merge;
 pub mod mig;
 mod sample;
@@ -9,6 +10,7 @@ mod sample;
 use flurm_base::BitSet;
 
 pub use self::assigned::assigned;
+pub use self::idle::IdleTracker;
 pub use self::merge::merge;
 pub(crate) use self::merge::merge_devices;
 pub use self::sample::{DeviceUse, GpuSample, ProcessGpuUse};

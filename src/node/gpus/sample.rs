@@ -24,6 +24,9 @@ pub struct DeviceUse {
     pub power_uw: u64,
     /// Energy since the driver was loaded, microjoules; 0 if the GPU has no such counter.
     pub energy_uj: u64,
+    /// Whether the driver reports the utilization. Not stored.
+    #[serde(skip)]
+    pub is_measured: bool,
 }
 
 /// The usage of a process, summed over all GPUs.
@@ -68,7 +71,9 @@ impl GpuSample {
                 ["gpu", file, ..] => {
                     let [power_uw, energy_uj] = [4, 5].map(|at| number(at).saturating_mul(1_000));
                     let (utilization, memory) = (number(2), number(3));
-                    let device = DeviceUse { utilization, memory, power_uw, energy_uj };
+                    let is_measured = words.get(2).is_some_and(|it| it.parse::<u64>().is_ok());
+                    let device =
+                        DeviceUse { utilization, memory, power_uw, energy_uj, is_measured };
                     sample.devices.insert(file.to_owned(), device);
                 }
                 ["process", pid, ..] => {

@@ -207,6 +207,12 @@ impl NodeGres {
         self.files.iter().map(|file| file.path.as_str()).collect()
     }
 
+    /// The index and path of each device file of a GPU. A MIG instance has several.
+    pub fn gpu_files(&self) -> impl Iterator<Item = (u32, &str)> {
+        let gpus = self.files.iter().filter(|file| file.plugin_id == gres_plugin_id("gpu"));
+        gpus.map(|file| (file.number, file.path.as_str()))
+    }
+
     /// Leaves the devices that have one of the `missing` files out of the registration. The others
     /// keep their indices, which running jobs hold.
     #[must_use]

@@ -2,8 +2,10 @@
 //!
 //! Source of fields and units: `plugins/jobacct_gather/common/common_jag.c`.
 
+mod advice;
 mod gpu;
 mod measure;
+mod series;
 mod tally;
 
 use flurm_wire::List;
@@ -11,8 +13,10 @@ use flurm_wire::messages::JobAcct;
 use flurm_wire::records::TresRecord;
 use serde::{Deserialize, Serialize};
 
+pub use self::advice::{Advice, Run};
 pub use self::gpu::{tracks_gpu_usage, with_gpu_usage};
 pub use self::measure::MemoryMeasure;
+pub use self::series::{Point, Series};
 pub use self::tally::{Final, Tally};
 use crate::attach::RunningTask;
 

@@ -96,8 +96,7 @@ pub(crate) async fn of_daemon<E: Env>(setup: &Setup<E>, dynamic: Option<&str>) -
     };
     let mut expires = now + INVALID_REUSE_MAX;
     if let Some((read, digest)) = read(setup).await {
-        let [old, new] = [&*loaded, &read].map(|files| (&*files.conf, &*files.flurm));
-        let edits = flurm_ctld::conf_diff::file_changes(old, new).into_iter();
+        let edits = loaded.changes_in(&read).into_iter();
         report.edited = edits.take(EDITED_MAX).map(|field| field.key).collect();
         (report.on_disk, report.digest) = (Some(checksums(&read.conf, dynamic)), digest);
         (paths, expires) = (read.conf.files.clone(), now + REUSE_MAX);

@@ -37,7 +37,7 @@ pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Json {
         rules.pools = current.map(|it| it.pools.clone()).unwrap_or_default();
     }
     let mut preview = preview(controller, *config).await?;
-    preview.add_file_changes(conf_diff::file_changes(keys(&loaded), keys(&read)));
+    preview.add_file_changes(loaded.changes_in(&read));
     json(preview)
 }
 
@@ -107,7 +107,7 @@ async fn check_files<E: Env>(
         return Ok(of_loaded.into_iter().chain([invalid]).collect());
     };
     let mut warnings = Vec::from_iter(check(read).map_err(AdminError::ConfRefused)?);
-    let edits = conf_diff::file_changes(keys(&loaded), keys(read));
+    let edits = loaded.changes_in(read);
     if !edits.is_empty() {
         let edited: Vec<String> = edits.into_iter().map(|field| field.key).collect();
         warnings.push(format!(

@@ -13,11 +13,12 @@ mod version;
 use flurm_rt::{Clock, Env, Net};
 
 use crate::admin::error::RequestError;
+use crate::admin::user::UserRequest;
 use crate::admin::{self, Request, json};
 use crate::auth::Verified;
-use crate::controller::dashboard::goodput;
-use crate::controller::inspect;
+use crate::controller::dashboard::{goodput, sign_in};
 use crate::controller::state::Controller;
+use crate::controller::{inspect, own_job};
 
 pub(crate) use files::compare_with_leader;
 pub(crate) use leader::serve_peer;
@@ -53,6 +54,24 @@ pub(crate) async fn serve<E: Env>(
         }
         Ok(Request::Goodput(query)) => Box::pin(goodput::answer(controller, sender, query)).await,
         Ok(request) => leader::ask(controller, &request, sender).await,
+    };
+    admin::send_reply::<E>(stream, &reply).await;
+}
+
+/// Answers a request that every user may send.
+pub(crate) async fn serve_user<E: Env>(
+    controller: &Controller<E>,
+    stream: &mut <E::Net as Net>::Stream,
+    request: UserRequest,
+    sender: &Verified,
+) {
+    let (caller, admitted) = (sender.identity, own_job::admit(controller, sender.identity.uid));
+    let reply = match (request, &admitted) {
+        (UserRequest::SignInLink, _) => json(sign_in::issue_link(controller, caller.uid)),
+        (UserRequest::Output(query), Ok(_)) => {
+            json(own_job::output(controller, caller, &query).await)
+        }
+        (UserRequest::Output(_), Err(busy)) => json(Err::<(), _>(busy)),
     };
     admin::send_reply::<E>(stream, &reply).await;
 }

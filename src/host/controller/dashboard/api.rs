@@ -6,6 +6,7 @@ use flurm_ctld::inspect::{CountQuery, ErrorKind, ListQuery, Query, QueryError, S
 use http::StatusCode;
 
 use super::storage::Report;
+use crate::admin::user::OutputQuery;
 use crate::http::Response;
 
 /// Looks up a parameter of the query string.
@@ -15,6 +16,8 @@ type Parameters<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub(super) enum Resource {
     Query(Query),
     Explain(String),
+    JobUsage(String),
+    JobOutput(OutputQuery),
     Report(Report),
     Viewer,
     Reservations,
@@ -34,14 +37,20 @@ pub(super) fn parse(
     now: Time,
 ) -> Result<Resource, QueryError> {
     let text = |name| parameters(name).unwrap_or_default();
+    let id = || parameters("id").ok_or_else(|| invalid("id", "is missing"));
     let period = || {
         let name = parameters("period").unwrap_or_else(|| String::from("day"));
         Period::parse(&name, now).ok_or_else(|| invalid("period", "must be day, week or month"))
     };
     Ok(match name {
-        "explain" => {
-            Resource::Explain(parameters("id").ok_or_else(|| invalid("id", "is missing"))?)
-        }
+        "explain" => Resource::Explain(id()?),
+        "job-usage" => Resource::JobUsage(id()?),
+        "job-output" => Resource::JobOutput(OutputQuery {
+            id: id()?,
+            is_error: is_error(&text("stream"))?,
+            cursor: parameters("cursor").filter(|cursor| !cursor.is_empty()),
+            is_tail: true,
+        }),
         "viewer" => Resource::Viewer,
         "reservations" => Resource::Reservations,
         "licenses" => Resource::Licenses,
@@ -84,6 +93,11 @@ fn query(resource: &str, parameters: Parameters<'_>) -> Result<Query, QueryError
         "usage" => Query::Usage,
         _ => return Err(QueryError::new(ErrorKind::NotFound, "no such endpoint")),
     })
+}
+
+fn is_error(stream: &str) -> Result<bool, QueryError> {
+    let is_known = ["", "out", "err"].contains(&stream);
+    is_known.then_some(stream == "err").ok_or_else(|| invalid("stream", "must be out or err"))
 }
 
 fn selection(parameters: Parameters<'_>) -> Selection {

@@ -1,17 +1,18 @@
 //! The web dashboard under `/dashboard/`, if flurm.conf has `Dashboard=yes`.
 //!
-//! The page's files are public and contain no cluster data. Everything under `api/` needs a JWT,
-//! and is answered for the token's user.
+//! The page's files are public and contain no cluster data. Everything under `api/` is answered for
+//! the user of a JWT or a session token, or whom the site's proxy names.
 
 mod api;
 mod error;
 mod files;
 pub(super) mod goodput;
 mod rpc;
-mod storage;
+pub(super) mod sign_in;
+pub(super) mod storage;
 
-use flurm_ctld::inspect::QueryError;
-use flurm_model::Storage;
+use flurm_ctld::inspect::{ErrorKind, NodeMap, QueryError, Reply, node_gpus};
+use flurm_model::{Cluster, Storage};
 use flurm_rt::{Clock, Env};
 use http::{StatusCode, header};
 use serde_json::json;
@@ -19,8 +20,9 @@ use serde_json::json;
 use self::api::Resource;
 use crate::auth::Verified;
 use crate::controller::http::required_caller;
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
-use crate::controller::{events, inspect};
+use crate::controller::{events, inspect, own_job};
 use crate::http::{Request, Response};
 
 const PREFIX: &str = "/dashboard";
@@ -44,6 +46,7 @@ pub(crate) async fn serve<E: Env>(controller: &Controller<E>, request: Request) 
         None => files::get(path),
         // The same as `/events`, so that a reverse proxy need expose only one prefix.
         Some("events") => events::sse::respond(controller, request).await,
+        Some("sign-in") => Box::pin(sign_in::redeem(controller, &request)).await,
         Some(resource) => query(controller, resource, &request).await.unwrap_or_else(|error| error),
     }
 }
@@ -65,21 +68,32 @@ async fn answer<E: Env>(
     resource: Resource,
     request: &Request,
 ) -> Result<Response, QueryError> {
-    // The query layer counts its own queries.
-    let is_counted = !matches!(resource, Resource::Query(_) | Resource::Explain(_));
-    let admitted = is_counted.then(|| controller.queries().admission.admit(caller.identity.uid));
-    let _admitted = admitted.transpose()?;
+    let uid = caller.identity.uid;
+    let _admitted = match resource {
+        // The query layer counts its own queries.
+        Resource::Query(_) | Resource::Explain(_) => None,
+        Resource::JobUsage(_) | Resource::JobOutput(_) => Some(own_job::admit(controller, uid)?),
+        _ => Some(controller.queries().admission.admit(uid)?),
+    };
     Ok(match resource {
-        Resource::Query(query) => {
-            Response::json(StatusCode::OK, &inspect::answer(controller, caller, &query).await?)
+        Resource::Query(query) => match inspect::answer(controller, caller, &query).await? {
+            Reply::NodeMap(map) => node_map(controller, map).await?,
+            reply => Response::json(StatusCode::OK, &reply),
+        },
+        Resource::JobUsage(id) => {
+            Response::json(StatusCode::OK, &own_job::usage(controller, caller.identity, &id).await?)
         }
+        Resource::JobOutput(query) => Response::json(
+            StatusCode::OK,
+            &own_job::output(controller, caller.identity, &query).await?,
+        ),
         Resource::Explain(id) => {
             Response::json(StatusCode::OK, &inspect::forecast(controller, caller, id).await?)
         }
         Resource::Report(report) => {
             Response::json(StatusCode::OK, &storage::answer(controller, caller, report).await?)
         }
-        Resource::Viewer => viewer(controller, caller),
+        Resource::Viewer => viewer(controller, caller).await,
         Resource::Reservations => rpc::reservations(controller, caller).await?,
         Resource::Licenses => rpc::licenses(controller, caller).await?,
         Resource::Qos => {
@@ -90,11 +104,30 @@ async fn answer<E: Env>(
     })
 }
 
+/// Adds the nodes' GPUs, for which the released reply has no fields.
+async fn node_map<E: Env>(
+    controller: &Controller<E>,
+    map: NodeMap,
+) -> Result<Response, QueryError> {
+    let complete = move |cluster: &Cluster| {
+        let (gpus, allocated) = node_gpus(cluster, &map);
+        let mut reply = json!(Reply::NodeMap(map));
+        (reply["gpus"], reply["gpus_allocated"]) = (gpus.into(), allocated.into());
+        reply
+    };
+    let reply = scan(controller, Cluster::nodes_count, complete).await;
+    let reply =
+        reply.ok_or_else(|| QueryError::new(ErrorKind::Internal, "could not read the nodes"))?;
+    Ok(Response::json(StatusCode::OK, &reply))
+}
+
 /// Tells the page which controls to offer. The handlers of the RPCs decide what is permitted.
-fn viewer<E: Env>(controller: &Controller<E>, caller: &Verified) -> Response {
+async fn viewer<E: Env>(controller: &Controller<E>, caller: &Verified) -> Response {
+    let user = controller.setup().users().user_by_id(caller.identity.uid).await.ok().flatten();
     let (cluster, identity) = (controller.cluster(), caller.identity);
     let viewer = json!({
         "uid": identity.uid,
+        "user": user.map_or_else(|| identity.uid.to_string(), |user| user.name),
         "allows_actions": rpc::allows_actions(controller),
         "is_operator": identity.is_operator(cluster.settings()),
         "is_administrator": identity.is_administrator(cluster.settings()),

@@ -8,8 +8,8 @@ use std::time::Duration;
 use flurm_base::slurm::private_data;
 use flurm_ctld::accounting::storage_port;
 use flurm_ctld::dashboard::{self, FinishedJobs, Period, UsagePoint, WaitPoint};
-use flurm_ctld::goodput;
 use flurm_ctld::inspect::{ErrorKind, QueryError};
+use flurm_ctld::{goodput, own_job};
 use flurm_model::Storage;
 use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
 use flurm_wire::dbd::{Cluster, GetConfig, JobCond, JobRecord, Tres, Usage};
@@ -49,17 +49,40 @@ pub(super) enum Reply {
     Goodput(Box<goodput::Report>),
 }
 
-/// Answers one query at a time.
 pub(super) async fn answer<E: Env>(
     controller: &Controller<E>,
     caller: &Verified,
     report: Report,
 ) -> Result<Reply, QueryError> {
+    with_client(controller, |mut client| async move {
+        read(controller, &mut client, caller, report).await
+    })
+    .await
+}
+
+/// The records of the job `id`, whoever owns it, and the storage's TRES.
+pub(in crate::controller) async fn job_records<E: Env>(
+    controller: &Controller<E>,
+    id: &str,
+) -> Result<(Vec<JobRecord>, Vec<Tres>), QueryError> {
+    let has_storage = controller.locked().cluster().settings().recording.storage != Storage::None;
+    let query = own_job::recorded_query(&cluster_name(controller), id).filter(|_| has_storage);
+    let query = query.ok_or_else(|| own_job::not_found(id))?;
+    let read =
+        |mut client| async move { Ok((jobs(&mut client, query).await?, tres(&mut client).await?)) };
+    with_client(controller, read).await
+}
+
+/// Runs one query at a time.
+async fn with_client<E: Env, T: Send, F: Future<Output = Result<T, StorageError>> + Send>(
+    controller: &Controller<E>,
+    query: impl FnOnce(Client<E>) -> F + Send,
+) -> Result<T, QueryError> {
     let answer = async {
         let mut release = controller.queries().storage_release.lock().await;
-        let mut client = connect(controller, *release).await?;
+        let client = connect(controller, *release).await?;
         *release = Some(client.release);
-        read(controller, &mut client, caller, report).await
+        query(client).await
     };
     let answer = E::Rt::timeout(QUERY_MAX, answer).await.unwrap_or(Err(StorageError::Slow));
     answer.map_err(|error| {

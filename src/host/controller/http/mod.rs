@@ -40,7 +40,7 @@ pub(crate) async fn caller<E: Env>(
 }
 
 /// The response to a token that could not be verified.
-fn refusal(failure: Unverified) -> Response {
+pub(crate) fn refusal(failure: Unverified) -> Response {
     match failure.errno == TRY_AGAIN {
         true => Response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", failure.text)),
         false => unauthorized(&format!("invalid token: {}", failure.text)),
@@ -52,6 +52,11 @@ pub(crate) async fn required_caller<E: Env>(
     controller: &Controller<E>,
     request: &Request,
 ) -> Result<Verified, Response> {
+    if dashboard::owns(request.path())
+        && let Some(viewer) = Box::pin(dashboard::sign_in::viewer(controller, request)).await?
+    {
+        return Ok(viewer);
+    }
     caller(controller, request).await?.ok_or_else(token_required)
 }
 
@@ -59,7 +64,7 @@ fn token_required() -> Response {
     unauthorized("a token is required; `scontrol token` prints one")
 }
 
-fn unauthorized(text: &str) -> Response {
+pub(crate) fn unauthorized(text: &str) -> Response {
     Response::text(StatusCode::UNAUTHORIZED, format!("{text}\n"))
         .with_header(header::WWW_AUTHENTICATE, "Bearer")
 }

@@ -12,8 +12,8 @@ use flurm_rt::{Clock, Env};
 use futures_util::future::join_all;
 
 use super::blocking::{self, Timer, block_on};
-use super::gate::Admitted;
 use super::lookup_failed;
+use crate::admin::admission::Admitted;
 use crate::controller::peers::Forwarded;
 use crate::controller::state::Controller;
 

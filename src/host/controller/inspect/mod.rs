@@ -19,10 +19,10 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use gate::Admitted;
 pub(crate) use gate::Gate;
 
 use crate::admin::RefusalCode;
+use crate::admin::admission::Admitted;
 use crate::admin::{self, Request};
 use crate::auth::Verified;
 use crate::controller::admin::{NO_QUORUM, RELEASE};

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use flurm_base::{JobId, Time};
+use flurm_ctld::MailProgCall;
 use flurm_model::Command;
 use flurm_rt::{Clock, Env};
 
@@ -26,21 +27,29 @@ pub(crate) async fn send<E: Env>(
     let envelope = controller.with_tables(|view| {
         Some((view.envelope(job, kind, written)?, view.cluster.job(job)?.spec.gid))
     });
-    if let Some((mut envelope, gid)) = envelope {
-        envelope.environment.push(group_variable(controller, gid).await);
-        let conf = controller.setup().conf();
-        let program = SiteProgram {
-            container: controller.container_name(format_args!("mail_{job}_{}", written.0)),
-            command: conf.paths.mail_prog.clone(),
-            arguments: vec!["-s".into(), envelope.subject, envelope.to],
-            environment: envelope.environment,
-            limit: MAIL_MAX,
-        };
-        // As in Slurm, a failure is logged and not retried.
-        if let Err(text) = site_program::run(controller.env(), program).await {
-            tracing::error!(job = job.0, "MailProg: {text}");
-        }
+    if let Some((envelope, gid)) = envelope {
+        run_program(controller, (job, gid), written, envelope).await;
     }
     let at = controller.env().clock().wall();
     commit(controller, &Command::MailSent { at, job, kind, written }).await
+}
+
+/// Runs `MailProg` for a job with this GID. As in Slurm, a failure is logged and not retried.
+pub(super) async fn run_program<E: Env>(
+    controller: &Controller<E>,
+    (job, gid): (JobId, u32),
+    written: Time,
+    mut envelope: MailProgCall,
+) {
+    envelope.environment.push(group_variable(controller, gid).await);
+    let program = SiteProgram {
+        container: controller.container_name(format_args!("mail_{job}_{}", written.0)),
+        command: controller.setup().conf().paths.mail_prog.clone(),
+        arguments: vec!["-s".into(), envelope.subject, envelope.to],
+        environment: envelope.environment,
+        limit: MAIL_MAX,
+    };
+    if let Err(text) = site_program::run(controller.env(), program).await {
+        tracing::error!(job = job.0, "MailProg: {text}");
+    }
 }

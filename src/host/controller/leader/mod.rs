@@ -11,6 +11,7 @@ pub(crate) mod error;
 pub(crate) mod fencing;
 pub(crate) mod fitness;
 pub(crate) mod health_check;
+mod idle_gpus;
 pub(crate) mod job_programs;
 pub(crate) mod leases;
 pub(crate) mod mail;
@@ -134,6 +135,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Bac
     scheduler::begin(controller, term, backlog);
     let mut membership = MembershipReconciler::default();
     let mut energy = EnergyPoller::default();
+    let mut idle_gpus = idle_gpus::IdleGpuTask::default();
     let mut accounting = accounting::LeaderTasks::default();
     let mut federation = FederationTasks::default();
     let mut details = setting_details::SettingDetailsTask::default();
@@ -149,6 +151,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Bac
         job_counters::poll(controller);
         membership.poll(controller, term);
         energy.poll(controller, term);
+        idle_gpus.poll(controller, term);
         accounting.poll(controller, term);
         federation.poll(controller, term);
         let wait = timers.wait(controller).unwrap_or(ROUND_MAX.get());

@@ -8,6 +8,8 @@ mod state;
 
 pub(crate) use jobs::JobMetrics;
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use flurm_rt::Env;
 
 use self::scheduler::SchedulerMetrics;
@@ -21,6 +23,8 @@ pub(crate) struct ControllerMetrics {
     pub(crate) rpc: RpcMetrics,
     pub(crate) scheduler: SchedulerMetrics,
     pub(crate) readiness: Readiness,
+    /// The idle time of allocated GPUs that this controller has seen as the leader.
+    pub(crate) idle_gpu_ms: AtomicU64,
     log_sync: Durations,
 }
 
@@ -46,6 +50,10 @@ pub(super) async fn page<E: Env>(controller: &Controller<E>, checks: &Checks) ->
     raft::Member::of(controller, checks).add_to(&mut page);
     let help = "Time to write and sync one group of Raft log records";
     page.histogram("flurm_raft_fsync_duration_seconds", help, &metrics.log_sync);
+    let help =
+        "Time for which GPUs of running jobs were idle, while an IdleGpuPolicy is configured";
+    let idle_ms = metrics.idle_gpu_ms.load(Ordering::Relaxed);
+    page.float_counter("flurm_gpu_idle_seconds", help, idle_ms as f64 / 1e3);
     metrics.rpc.add_to(&mut page);
     controller.admission().add_to(&mut page);
     controller.reads().add_to(&mut page);

@@ -10,8 +10,8 @@ use flurm_base::panics::contain;
 use flurm_base::{Span, Time};
 use flurm_ctld::overload::RecordCharge;
 use flurm_ctld::requests;
-use flurm_ctld::{Action, topology_names};
-use flurm_model::Cluster;
+use flurm_ctld::{Action, ReplyKind, topology_names};
+use flurm_model::{Cluster, SubmitKey};
 use flurm_rt::{Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
@@ -140,7 +140,7 @@ async fn answer<E: Env>(
             let _shared = controller.local().node_lock.share_for(message).await;
             Box::pin(resume::answer(&attempt, leadership.term(), receipt)).await
         }
-        None => answer_new(&attempt, leadership, request, message, release, began).await,
+        None => answer_once(&attempt, leadership, request, (message, release), began).await,
     };
     // Whatever fails or refuses the retry of an accepted submission, its job exists.
     let has_failed =
@@ -164,13 +164,47 @@ async fn answer<E: Env>(
     attempt.finish(result)
 }
 
+/// Like [`answer_new`], but a submission whose user's key is known gets the first job's ID, without
+/// validation or plugins: limits and partitions may have changed since.
+async fn answer_once<E: Env>(
+    attempt: &Attempt<'_, E>,
+    leadership: Leadership,
+    request: &Forwarded,
+    (message, release): (&Message, Release),
+    began: Option<Time>,
+) -> Result<Message, ProposeFailure> {
+    let controller = attempt.controller();
+    let version = controller.locked().cluster().version();
+    let reply = match flurm_ctld::submit_key(request.uid, message, version) {
+        Ok(key) => {
+            let repeated = || {
+                let (key, now) = (key?, controller.env().clock().wall());
+                let first = controller.locked().cluster().repeated_submission(&key, now)?;
+                Some(flurm_ctld::committed(&ReplyKind::Submitted, &first))
+            };
+            if let Some(reply) = repeated() {
+                reply
+            } else {
+                let reply =
+                    answer_new(attempt, leadership, request, (message, release, key), began)
+                        .await?;
+                // A concurrent repetition may have been refused because of the job itself.
+                let is_accepted = matches!(reply, Message::ResponseSubmitBatchJob(_));
+                return Ok(if is_accepted { reply } else { repeated().unwrap_or(reply) });
+            }
+        }
+        Err(refused) => refused.message(),
+    };
+    leadership.confirm(controller).await?;
+    Ok(reply)
+}
+
 /// Handles a request that has no receipt: look up, decide, commit, reply.
 async fn answer_new<E: Env>(
     attempt: &Attempt<'_, E>,
     leadership: Leadership,
     request: &Forwarded,
-    message: &Message,
-    release: Release,
+    (message, release, submit_key): (&Message, Release, Option<SubmitKey>),
     began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
     let controller = attempt.controller();
@@ -210,7 +244,7 @@ async fn answer_new<E: Env>(
         }
         _ => None,
     };
-    let additions = Additions { user_message, second: second.map(Box::new) };
+    let additions = Additions { user_message, second: second.map(Box::new), submit_key };
     let reply = execute(attempt, leadership, (action, &additions), request.release, began).await?;
     if let Some(charge) = charge {
         controller.record_allowances().settle(request.uid, charge, &reply);

@@ -2,7 +2,7 @@
 
 use flurm_base::Time;
 use flurm_ctld::{Action, Refused, ReplyKind};
-use flurm_model::{Command, Reply};
+use flurm_model::{Addition, Command, Reply, SubmitKey};
 use flurm_rt::{Clock, Env};
 use flurm_wire::records::BurstBufferStatus;
 use flurm_wire::{Errno, Message};
@@ -18,11 +18,12 @@ use crate::controller::state::{Controller, ProposeFailure, Urgency};
 use crate::controller::{accounting, admin, reconfigure, trace};
 use crate::task::contain_future;
 
-/// The additions of the job_submit plugins to a decision.
+/// The additions to a decision: those of the job_submit plugins, and the user's key.
 pub(super) struct Additions {
     pub(super) user_message: Option<String>,
     /// Privileged changes that follow a successful update.
     pub(super) second: Option<Box<Command>>,
+    pub(super) submit_key: Option<SubmitKey>,
 }
 
 impl Additions {
@@ -108,7 +109,9 @@ async fn commit<E: Env>(
     }
     let (user_message, second) = (additions.user_message.clone(), additions.second.clone());
     let plan = Plan::One { kind: kind.clone(), user_message, second };
-    let open = |urgency| attempt.open_with(&plan, Some(command), urgency);
+    let keyed =
+        additions.submit_key.map(|key| Box::new(command.clone().with(Addition::SubmitKey(key))));
+    let open = |urgency| attempt.open_with(&plan, keyed.as_deref().or(Some(command)), urgency);
     let reply = match EarlyStart::plan(controller, command).await {
         Some(start) => Box::pin(start.commit(controller, open(Urgency::Deferrable))).await?,
         None => open(Urgency::Prompt).await?,

@@ -210,6 +210,12 @@ async fn tool<E: Env>(
         connection.end_session();
         return events::serve(controller, stream, poll, verified).await;
     }
+    if let Some(request) = crate::admin::parse_newer(&request, frame) {
+        // These have limits of their own too, and may wait for a node.
+        drop(active);
+        connection.end_session();
+        return Box::pin(admin::serve_user(controller, stream, request, verified)).await;
+    }
     let (_slot, request) = match admission::admit_tool(controller, frame, verified.identity).await {
         Ok(slot) => (Some(slot), request),
         Err(error) => (None, Err(error)),

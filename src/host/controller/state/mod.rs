@@ -129,6 +129,9 @@ pub(crate) struct Local {
     pub(crate) panic_backoff: Backoff,
     pub(crate) state_copies: Copies,
     pub(crate) contacts: Contacts,
+    /// The queries in progress for jobs' output and usage.
+    pub(crate) node_queries: crate::admin::admission::Admission,
+    pub(crate) links: super::dashboard::sign_in::Links,
     metrics: ControllerMetrics,
 }
 

@@ -7,6 +7,7 @@ mod bcast_writer;
 pub(crate) mod cgroup_paths;
 pub(crate) mod error;
 pub(crate) mod namespace;
+pub(crate) mod output;
 pub(crate) mod prepare;
 pub(crate) mod programs;
 pub(crate) mod prolog;

@@ -1,10 +1,14 @@
 //! Samples this node's GPUs for its step daemons, and drains the node when it loses a device.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use flurm_base::Span;
+use flurm_base::sync::Mutex;
 use flurm_conf::Detect;
-use flurm_node::gpus::GpuSample;
+use flurm_ctld::idle_gpus::{Idleness, NodeReport};
+use flurm_node::gpus::{GpuSample, IdleTracker};
 use flurm_node::usage::gather_interval_s;
 use flurm_rt::{AsyncRuntime, Clock, Env, Fs};
 
@@ -14,14 +18,31 @@ use crate::node::job::prolog;
 use crate::node::register;
 use crate::node::state::NodeDaemon;
 use crate::spool::gpus;
+use crate::task::detach;
 
 /// The longest time between two checks, seconds.
 const INTERVAL_MAX_S: u64 = 30;
 
+/// The monitor's state in the daemon.
+#[derive(Default)]
+pub(crate) struct DeviceMonitor {
+    is_started: AtomicBool,
+    idle: Mutex<IdleTracker>,
+}
+
+/// Starts the checks once the node has GRES, which a reconfiguration may give it.
+pub(crate) fn start<E: Env>(daemon: &NodeDaemon<E>) {
+    let has_gres =
+        daemon.conf().gres.is_some() || !daemon.inventory().gres.device_files().is_empty();
+    if has_gres && !daemon.devices().is_started.swap(true, Ordering::AcqRel) {
+        detach::<E>(run(daemon.clone()));
+    }
+}
+
 /// Checks the devices at the task interval of `JobAcctGatherFrequency`. Never returns.
-pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
+async fn run<E: Env>(daemon: NodeDaemon<E>) {
     let (mut suspected, mut logged) = (None, Vec::new());
-    while daemon.conf().gres.is_some() {
+    loop {
         let inventory = daemon.inventory();
         if inventory.faults != logged {
             inventory.faults.iter().for_each(|fault| tracing::error!("GRES: {fault}"));
@@ -44,10 +65,24 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
             continue;
         }
         suspected = loss;
-        let seconds = gather_interval_s(daemon.setup().conf().text("JobAcctGatherFrequency"));
-        let seconds = if seconds == 0 { INTERVAL_MAX_S } else { seconds.min(INTERVAL_MAX_S) };
-        E::Rt::sleep(Duration::from_secs(seconds)).await;
+        E::Rt::sleep(interval(&daemon).duration()).await;
     }
+}
+
+fn interval<E: Env>(daemon: &NodeDaemon<E>) -> Span {
+    let seconds = gather_interval_s(daemon.setup().conf().text("JobAcctGatherFrequency"));
+    Span::secs(if seconds == 0 { INTERVAL_MAX_S } else { seconds.min(INTERVAL_MAX_S) })
+}
+
+/// How long the GPUs have been idle. One without a recent measurement is left out.
+pub(crate) fn idle_gpus<E: Env>(daemon: &NodeDaemon<E>) -> NodeReport {
+    let (inventory, now) = (daemon.inventory(), daemon.env().clock().monotonic());
+    let tracker = daemon.devices().idle.lock();
+    let measured = |(index, file)| {
+        let (duration, age) = tracker.idleness(file, now)?;
+        Some((index, Idleness::new(duration, age)))
+    };
+    inventory.gres.gpu_files().filter_map(measured).collect()
 }
 
 /// Registers again if more of the configured devices are present now, and returns whether it has.
@@ -86,6 +121,7 @@ async fn share<E: Env>(
     let (env, path) = (daemon.env(), daemon.spool().gpu_sample());
     sample.at = env.clock().wall();
     sample.devices.retain(|file, _| inventory.detected.contains(file));
+    daemon.devices().idle.lock().record(&sample, env.clock().monotonic(), interval(daemon));
     sample.continue_from(&gpus::latest(env, &path).await.0.unwrap_or_default());
     if let Err(error) = env.fs().replace(&path, &sample.encode(), 0o600).await {
         tracing::warn!("could not write {}: {error}", path.display());

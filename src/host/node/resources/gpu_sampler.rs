@@ -43,7 +43,8 @@ async fn add_amd_devices<E: Env>(env: &E, drm: &Path, sample: &mut GpuSample) {
     for render in names(env, drm).await.iter().filter(|name| name.starts_with("renderD")) {
         let dir = drm.join(render).join("device");
         let mut device = DeviceUse::default();
-        device.utilization = number(env, dir.join("gpu_busy_percent")).await.unwrap_or(0);
+        let busy = number(env, dir.join("gpu_busy_percent")).await;
+        (device.utilization, device.is_measured) = (busy.unwrap_or(0), busy.is_some());
         device.memory = number(env, dir.join("mem_info_vram_used")).await.unwrap_or(0);
         for monitor in names(env, &dir.join("hwmon")).await {
             let value = async |name| number(env, dir.join("hwmon").join(&monitor).join(name)).await;

@@ -7,3 +7,4 @@ pub(crate) mod device_monitor;
 pub(crate) mod energy;
 mod gpu_sampler;
 pub(crate) mod gres;
+pub(crate) mod usage_sampler;

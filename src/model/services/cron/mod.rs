@@ -5,7 +5,7 @@
 
 #[cfg(test)]
 mod tests;
-mod transitions;
+pub(crate) mod transitions;
 
 use flurm_base::calendar::{DAY_S, date, weekday};
 use flurm_base::{Time, Zone};

@@ -7,7 +7,7 @@ use crate::cluster::apply::{Context, Outcome};
 use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Reply};
 
 /// Cancels jobs of crontabs too (slurm.h, `KILL_CRON`).
-const KILL_CRON: u16 = 1 << 12;
+pub const KILL_CRON: u16 = 1 << 12;
 /// Maximum jobs per crontab.
 const JOBS_MAX: usize = 1_000;
 

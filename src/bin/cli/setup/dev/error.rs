@@ -22,8 +22,6 @@ pub(crate) enum DevError {
          cluster with --dir"
     )]
     OtherSize { dir: PathBuf, option: String, has: u64 },
-    #[error("the controller refused to issue one")]
-    TokenRefused,
     #[error("HOME is not set; name a directory with --dir")]
     NoHome,
     #[error("{path}: {source}")]

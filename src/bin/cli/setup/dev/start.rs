@@ -71,7 +71,7 @@ pub(super) async fn up(dir: &Directory, shape: Shape) -> Result<(), DevError> {
     let shown = dir.path().display();
     eprintln!("The cluster in {shown} is up: {controllers} controller(s), {nodes} node(s).");
     if config.flurm.dashboard {
-        dashboard::announce(dir, conf, &caller()).await;
+        dashboard::announce(dir, &caller()).await;
     }
     Ok(())
 }

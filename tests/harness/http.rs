@@ -59,9 +59,20 @@ pub fn open_at(
     path: &str,
     headers: &[(&str, &str)],
 ) -> io::Result<(Head, BufReader<TcpStream>)> {
+    send("GET", address, path, headers)
+}
+
+/// Like [`open_at`], with any method.
+pub fn send(
+    method: &str,
+    address: SocketAddr,
+    path: &str,
+    headers: &[(&str, &str)],
+) -> io::Result<(Head, BufReader<TcpStream>)> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
-    let mut request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\nConnection: close\r\n");
+    let mut request =
+        format!("{method} {path} HTTP/1.0\r\nHost: localhost\r\nConnection: close\r\n");
     request.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
     stream.write_all((request + "\r\n").as_bytes())?;
     let mut reader = BufReader::new(stream);

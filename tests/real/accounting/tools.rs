@@ -77,6 +77,12 @@ fn snakemake_finishes_a_workflow() {
     )
     .unwrap();
     fs::set_permissions(&srun, fs::Permissions::from_mode(0o755)).unwrap();
+    // The wrapper of docs/guide/jobs.md, whose first reply is lost.
+    let sbatch = cluster.work().join("sbatch");
+    let wrapper = "#!/bin/sh\nexport SLURM_SUBMIT_KEY=\"$(cat /proc/sys/kernel/random/uuid)\"\n\
+                   /usr/bin/sbatch \"$@\" > /dev/null; exec /usr/bin/sbatch \"$@\"\n";
+    fs::write(&sbatch, wrapper).unwrap();
+    fs::set_permissions(&sbatch, fs::Permissions::from_mode(0o755)).unwrap();
     let tools = cache().join("tools-nightly/bin");
     let path = format!("{}:{}:/usr/bin", cluster.work().display(), tools.display());
     let client = alice(&cluster).with("PATH", &path);
@@ -85,6 +91,7 @@ fn snakemake_finishes_a_workflow() {
         let id = fs::read_to_string(cluster.work().join(name)).unwrap();
         prints(&client, &format!("sacct -nPX -o state -j {}", id.trim()), "COMPLETED");
     }
+    prints(&client, "sacct -nPX -o jobid", "1\n2");
 }
 
 #[test]
@@ -167,9 +174,14 @@ impl Rest {
     fn submit(&self, directory: &Path) -> u32 {
         let script = r##""script":"#!/bin/sh\nexit 0""##;
         let job = format!(r#""name":"rest","current_working_directory":"{}""#, directory.display());
+        let key = self.version;
         let body = match self.version {
-            "v0.0.38" => format!(r#"{{{script},"job":{{{job},"environment":{{"A":"1"}}}}}}"#),
-            _ => format!(r#"{{"job":{{{script},{job},"environment":["A=1"]}}}}"#),
+            "v0.0.38" => format!(
+                r#"{{{script},"job":{{{job},"environment":{{"SLURM_SUBMIT_KEY":"old"}}}}}}"#
+            ),
+            _ => {
+                format!(r#"{{"job":{{{script},{job},"environment":["SLURM_SUBMIT_KEY={key}"]}}}}"#)
+            }
         };
         let response = self.request("slurm", "job/submit", &body);
         let id = response.split("\"job_id\":").nth(1).and_then(|rest| rest.split(',').next());
@@ -197,6 +209,7 @@ fn slurmrestd_serves_jobs_and_accounts_to_a_token() {
         let client = alice(&cluster).release(release);
         let mut rest = Rest::start(&cluster, &client);
         let id = rest.submit(&cluster.work());
+        assert_eq!(rest.submit(&cluster.work()), id, "the key returns the first job");
         prints(&client, &format!("sacct -nPX -o state -j {id}"), "COMPLETED");
         for (api, path, part) in [
             ("slurm", "ping", r#""pings":[{"hostname""#),

@@ -5,6 +5,7 @@ mod events;
 mod explain;
 mod http;
 mod inspect;
+mod job_output;
 mod logs;
 mod monitoring;
 mod offline_console;

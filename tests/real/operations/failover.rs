@@ -2,7 +2,7 @@
 //!
 //! These tests need replicated controllers and are skipped against Slurm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -42,13 +42,21 @@ struct Tally {
 }
 
 /// Submits until `stop` is set, counting acknowledgements in `total`. Each job appends its ID to
-/// its submitter's file.
+/// its submitter's file. All but submitter 0 attach a key, and repeat a submission that fails.
 fn submit_until(stop: &AtomicBool, total: &AtomicUsize, client: &Client, number: u32) -> Tally {
     let mut tally = Tally::default();
     let body = format!("#!/bin/sh\necho $SLURM_JOB_ID >> ran-{number}\n");
-    while !stop.load(Ordering::Relaxed) {
+    let mut must_repeat = false;
+    while must_repeat || !stop.load(Ordering::Relaxed) {
         let name = format!("s{number}");
+        let key = format!("{name}-{}", tally.acknowledged.len());
+        let client = if number == 0 {
+            client.clone()
+        } else {
+            client.clone().with("SLURM_SUBMIT_KEY", &key)
+        };
         let ran = client.run_with_input("sbatch", &["-J", &name, "-o", "/dev/null"], &body);
+        must_repeat = number > 0 && CUT_OFF.iter().any(|words| ran.err.contains(words));
         match submitted(&ran.out) {
             Some(id) if ran.status == 0 => {
                 tally.acknowledged.push(id);
@@ -107,6 +115,10 @@ fn acknowledged_jobs_run_once_across_leader_kills() {
         let record = flurm_tests::Record::parse(line);
         let id = record.get("JobId").parse().unwrap();
         *seen.entry(id).or_default() += 1;
+        assert!(
+            record.get("JobName") == "s0" || acknowledged.contains(&id),
+            "a key has two jobs: {line}"
+        );
         assert_eq!(record.get("JobState"), "COMPLETED", "{line}");
     }
     let ran = runs(&cluster);
@@ -117,12 +129,13 @@ fn acknowledged_jobs_run_once_across_leader_kills() {
     for (id, times) in &ran {
         assert_eq!(*times, 1, "job {id} ran once");
     }
-    let mut unique = acknowledged.clone();
-    unique.sort_unstable();
-    unique.dedup();
+    let unique = BTreeSet::from_iter(&acknowledged);
     assert_eq!(unique.len(), acknowledged.len(), "no id was given twice");
     let unacknowledged = seen.len() - unique.len();
-    assert!(unacknowledged <= refused.len(), "{unacknowledged} unacknowledged jobs exist");
+    assert!(
+        unacknowledged <= tallies[0].refused.len(),
+        "{unacknowledged} unacknowledged jobs exist"
+    );
     cluster.assert_no_panic();
 }
 

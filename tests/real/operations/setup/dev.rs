@@ -32,8 +32,11 @@ fn is_accounted(client: &Client, id: u32, state: &str) {
 /// The user whom the address that `up` has printed signs in to the dashboard.
 fn dashboard_user(printed: &str) -> String {
     let (_, address) = printed.split_once("http://").expect(printed);
-    let (address, token) = address.trim().split_once("/dashboard/#token=").expect(printed);
-    let headers = [("X-SLURM-USER-TOKEN", token)];
+    let (address, code) = address.trim().split_once("/dashboard/#login=").expect(printed);
+    let headers = [("X-SLURM-USER-TOKEN", code)];
+    let sent = http::send("POST", address.parse().unwrap(), "/dashboard/api/sign-in", &headers);
+    let session: serde_json::Value = serde_json::from_reader(sent.unwrap().1).unwrap();
+    let headers = [("X-SLURM-USER-TOKEN", session["token"].as_str().unwrap())];
     let reply = http::get_at(address.parse().unwrap(), "/dashboard/api/summary", &headers);
     let summary: serde_json::Value = serde_json::from_str(&reply.unwrap().ok()).unwrap();
     summary["user"].as_str().unwrap().to_owned()

@@ -41,6 +41,7 @@ fn the_examples_of_jobs_and_diagnosis_work() {
     fs::write(dir.join("slurm.conf"), conf).unwrap();
     fs::write(dir.join("gres.conf"), "Name=gpu File=/dev/null\nName=gpu File=/dev/zero\n").unwrap();
     site.flurm(&alice, &["dev", "up", "--dir=lab"]).ok();
-    let expected = ["task 1 of 2", "1,2,3,4", "BeginTime", "task 1 has GPU 1", "rank 3 of 4"];
+    let expected =
+        ["task 1 of 2", "1,2,3,4", "BeginTime", "epoch 2", "task 1 has GPU 1", "rank 3 of 4"];
     follow(&site, "jobs.md", &expected);
 }

@@ -174,6 +174,9 @@ async fn answer_once<E: Env>(
     began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
     let controller = attempt.controller();
+    if !matches!(message, Message::RequestReconfigure) {
+        require_configured(controller)?;
+    }
     let version = controller.locked().cluster().version();
     let reply = match flurm_ctld::submit_key(request.uid, message, version) {
         Ok(key) => {
@@ -208,9 +211,6 @@ async fn answer_new<E: Env>(
     began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
     let controller = attempt.controller();
-    if !matches!(message, Message::RequestReconfigure) {
-        require_configured(controller)?;
-    }
     // slurmdbd sends an update while it registers a new cluster, and waits for the reply.
     if !matches!(message, Message::AccountingUpdateMsg(_)) {
         accounting::await_first_associations(controller).await;

@@ -102,7 +102,7 @@ oracles! {
     changes_apply_once::ChangesApplyOnce,
     no_double_launch::NoDoubleLaunch,
     resources::WithinCapacity + LicensesSuffice + CoresAreExclusive + DevicesAreExclusive
-        + BookingsHold + UsageIsKept,
+        + BookingsHold + UsageIsKept + OnlyIdleGpusAreReclaimed,
     every_job_ends::EveryJobEnds,
     reads_never_go_back::ReadsNeverGoBack,
     cancel_is_final::CancelIsFinal,

@@ -103,6 +103,9 @@ pub(crate) fn program(start: &Start) -> Option<TaskFuture> {
     if start.spawn.program.ends_with(programs::LUA) {
         return super::lua::program(start);
     }
+    if start.spawn.program.ends_with(programs::GPU) {
+        return Some(super::gpus::program(start));
+    }
     if start.spawn.program.ends_with(programs::NODE_REBOOT) {
         return Some(super::hooks::reboot(start));
     }

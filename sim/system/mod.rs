@@ -6,6 +6,7 @@ pub(crate) mod executable;
 mod fence;
 pub(crate) mod flurm;
 pub(crate) mod flurmdbd;
+mod gpus;
 mod hooks;
 pub mod log;
 mod lua;
@@ -19,6 +20,7 @@ mod srun;
 
 pub(crate) use self::flurm::{CLUSTER, CONF, KEY, cluster_name};
 pub(crate) use self::flurmdbd::FLURMDBD;
+pub(crate) use self::gpus::{idle_job_name, measured_idle_time};
 pub(crate) use self::lua::{POOL_SIZE, REJECTED_SUFFIX, REJECTION, SCRIPT_COMMENT};
 pub(crate) use self::session::{NODE_PORT, Session, start_dynamic_node};
 pub(crate) use self::slurm_client::error_of;

@@ -31,6 +31,7 @@ mod submit_similar;
 mod submit_together;
 mod submit_twice;
 mod submit_urgent;
+mod submit_with_key;
 mod submit_with_retry;
 mod suspend_jobs;
 mod use_magnetic;
@@ -50,12 +51,14 @@ pub(crate) use policy::limit::Limit;
 pub(crate) use policy::{
     AFTER_CANCELLED_TASK_OF, BEHIND_WIDE, CPUS_PLACED, CPUS_SHOWN, RAW_USAGE, WIDE,
 };
+pub(crate) use policy::{IDLE_GRACE, IDLE_TIME};
 pub(crate) use submit_for_devices::DEVICES;
 pub(crate) use submit_licensed::{LICENSES, LICENSES_IN_ALL};
 pub(crate) use submit_related::{
     ACCEPTS_PURGED, AFTER_SUCCESS_OF, ON_AN_EVEN_NODE, TASKS, TASKS_AT_ONCE, feature_of,
     note_dependency,
 };
+pub(crate) use submit_with_key::SUBMIT_KEY;
 
 pub(crate) use operate::NODE_REMOVED;
 pub(crate) use submit_together::{COMPONENTS, is_het_follower};
@@ -184,6 +187,8 @@ macro_rules! kinds {
 
 kinds! {
     "submit_with_retry" => submit_with_retry::SubmitWithRetry,
+    "submit_with_key" => submit_with_key::SubmitWithKey,
+    "submit_idle" => policy::SubmitIdle,
     "submit_related" => submit_related::SubmitRelated,
     "submit_for_devices" => submit_for_devices::SubmitForDevices,
     "submit_licensed" => submit_licensed::SubmitLicensed,

@@ -152,10 +152,11 @@ impl SimProc {
 /// Programs that are components, not scripts.
 fn is_component(program: &Path) -> bool {
     use crate::world::programs::{
-        LUA, MAIL_PROGRAM, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM,
+        GPU, LUA, MAIL_PROGRAM, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM,
     };
     let components = [
         "flurmstepd",
+        GPU,
         LUA,
         MAIL_PROGRAM,
         NODE_FENCE,

@@ -3,6 +3,7 @@
 
 use super::{Verdict, of_job, same};
 use crate::reference::{Model, Request, job_state, user_name};
+use crate::workload::SUBMIT_KEY;
 use crate::world::evidence::{JobStatus, Script};
 
 pub(super) fn check(model: &Model<'_>) -> Verdict {
@@ -62,7 +63,9 @@ fn matches(
         ("SLURM_CLUSTER_NAME", site.options.text("ClusterName")),
         ("SLURMD_NODENAME", &host.name),
     ];
-    texts.extend(desc.environment.iter().filter_map(|pair| pair.split_once('=')));
+    // A job that inherited its submit key could not submit another job.
+    let exported = desc.environment.iter().filter_map(|pair| pair.split_once('='));
+    texts.extend(exported.map(|(name, it)| (name, if name == SUBMIT_KEY { "" } else { it })));
     if model.knows_policies() && model.enforces_limits() {
         texts.extend([("SLURM_JOB_ACCOUNT", &*request.account), ("SLURM_JOB_QOS", &request.qos)]);
     }

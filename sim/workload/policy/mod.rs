@@ -1,6 +1,6 @@
 //! Workloads for scheduling policy: limits, fair share, topology and job options.
 //!
-//! Their clients are root and submit on behalf of ordinary users, as `sbatch --uid` does.
+//! Most of their clients are root and submit on behalf of ordinary users, as `sbatch --uid` does.
 
 mod accounts;
 mod cancel_tasks;
@@ -11,6 +11,7 @@ mod shrink_job;
 mod submit_across_switches;
 mod submit_costly;
 mod submit_expedited;
+mod submit_idle;
 mod submit_leased;
 mod submit_limited;
 mod submit_qos_lists;
@@ -31,6 +32,8 @@ pub(super) use shrink_job::ShrinkJob;
 pub(super) use submit_across_switches::SubmitAcrossSwitches;
 pub(super) use submit_costly::SubmitCostly;
 pub(super) use submit_expedited::SubmitExpedited;
+pub(super) use submit_idle::SubmitIdle;
+pub(crate) use submit_idle::{IDLE_GRACE, IDLE_TIME};
 pub(crate) use submit_leased::LEASED;
 pub(super) use submit_leased::SubmitLeased;
 pub(super) use submit_limited::{SubmitLimited, install as install_associations};

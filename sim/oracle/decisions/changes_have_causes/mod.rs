@@ -6,10 +6,12 @@ mod requests;
 use flurm_wire::{Errno, Message};
 
 use super::{Verdict, of_job, same};
+use crate::oracle::resources::idle_warning_time;
 use crate::reference::job_state::{
     CANCELLED, COMPLETED, DEADLINE, FAILED, PENDING, PREEMPTED, RUNNING, SUSPENDED, TIMEOUT,
 };
 use crate::reference::{Action, Change, JobAction, MINUTE, Model, NEVER, Outcome, Request, Truth};
+use crate::workload::SUBMIT_KEY;
 use crate::world::SECOND;
 use crate::world::evidence::{CommitKind, Exchange, JobStatus};
 
@@ -66,10 +68,15 @@ fn has_cause(
     let node_failed = || before.nodes().into_iter().any(|node| model.may_have_failed(node, now));
     let is_reserved = !request.reservation().is_empty();
     let is_gang = model.site.options.has("PreemptMode", "GANG");
+    // `only_idle_gpus_are_reclaimed` checks the warning and what follows it.
+    let is_idle = || idle_warning_time(model.history, change.job).is_some_and(|at| at <= now);
     if after.restarts != before.restarts {
         same("its restart count", after.restarts, before.restarts + 1)?;
         ensure!(request.may_requeue, "it is requeued despite --no-requeue");
-        ensure!(was_requeued || is_victim || node_failed(), "it is requeued without cause");
+        ensure!(
+            was_requeued || is_victim || node_failed() || is_idle(),
+            "it is requeued without cause"
+        );
         return Ok(());
     }
     if after.is_held != before.is_held && !after.is_finished() {
@@ -83,6 +90,7 @@ fn has_cause(
         (_, SUSPENDED) => was_requested(Action::Suspend) || is_gang,
         (SUSPENDED, RUNNING) => was_requested(Action::Resume) || is_gang,
         (_, CANCELLED) if was_requested(Action::Cancel) => true,
+        (RUNNING, CANCELLED) if is_idle() => true,
         (PENDING, CANCELLED) => {
             let next = model.moment(now);
             let is_unmet = |task| model.dependencies_met(before, request, task, next) != Truth::Yes;
@@ -192,6 +200,7 @@ fn is_wrongly_refused(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
         && desc.qos.is_none()
         && request.nice() >= 0
         && request.deadline.is_none();
+    let has_key = desc.environment.iter().any(|it| it.starts_with(SUBMIT_KEY));
     Some(
         model.knows_policies()
             && exchange.answered() < model.followed_until
@@ -199,6 +208,7 @@ fn is_wrongly_refused(model: &Model<'_>, exchange: &Exchange) -> Option<bool> {
             && is_plain
             && (exchange.uid == desc.user_id || exchange.uid == 0)
             && ![Errno::ESLURM_ACCOUNTING_POLICY, Errno::ESLURM_INVALID_ACCOUNT].contains(&error)
+            && !(error == Errno::ESLURM_DUPLICATE_JOB_ID && has_key)
             && !(error == Errno::ESLURM_WRITING_TO_FILE && model.evidence.has_finite_disks)
             && request.licenses.iter().all(has_licenses)
             && request.partitions.iter().all(can_run),

@@ -3,6 +3,7 @@
 use flurm_ctld::NodeAction;
 use flurm_ctld::inspect::Query;
 use flurm_host::admin::Request;
+use flurm_host::admin::user::UserRequest;
 use flurm_wire::{Header, Release, frame};
 use serde_json::{Value, json};
 
@@ -79,6 +80,20 @@ pub(super) async fn run(draw: &mut Draw, rounds: usize) -> Result<(), String> {
             if matches!(request, Request::Reload { .. }) && uid == ROOT {
                 world::wait(10 * SECOND).await;
             }
+        }
+    }
+    let output =
+        json!({"Output": {"id": "1", "is_error": false, "cursor": "1.1.1", "is_tail": false}});
+    let of_users = [output, json!("SignInLink")];
+    covers::<UserRequest>(json!("?"), &of_users)?;
+    for example in (0..rounds).flat_map(|_| &of_users) {
+        for (server, uid) in [
+            (servers.controller, USER),
+            (servers.controller, ROOT),
+            (draw.pick(&servers.others), USER),
+        ] {
+            let request: UserRequest = vary(example, draw)?;
+            send(server, uid, &json!(request).to_string()).await?;
         }
     }
     let padding = "0,".repeat(PADDING_ITEMS);

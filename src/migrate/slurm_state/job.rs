@@ -3,7 +3,7 @@
 use flurm_wire::{DecodeError, NO_VAL, NO_VAL16, Reader, Release, UnixTime, Wire};
 
 use super::header::StateFile;
-use super::{Header, JobStateDetails, JobStateRecord, StateError, file, job_22_05};
+use super::{Header, JobStateDetails, JobStateRecord, StateError, file, job_before_24_05};
 
 /// slurmdb.h, `SLURMDB_JOB_FLAG_START_R` in `db_flags`: the accounting storage has the job.
 pub(crate) const IN_DATABASE: u32 = 1 << 4;
@@ -44,7 +44,7 @@ pub(crate) fn write_idle_jobs(state: &JobState) -> Vec<u8> {
     state.bf_when_last_cycle.encode(&mut w);
     for job in &state.jobs {
         match state.header.release {
-            Release::V22_05 => job_22_05::encode_idle(job, &mut w),
+            Release::V22_05 => job_before_24_05::encode_idle(job, &mut w),
             _ => job.encode(&mut w),
         }
     }
@@ -63,7 +63,7 @@ const fn is_job_id(id: u32) -> bool {
 fn fill(job: &mut JobStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
     let release = r.release();
     if release == Release::V22_05 {
-        job_22_05::fill(job, r)?;
+        job_before_24_05::fill(job, r)?;
     } else {
         job.fill(r)?;
     }

@@ -15,7 +15,7 @@ mod error;
 mod fields;
 mod header;
 mod job;
-mod job_22_05;
+mod job_before_24_05;
 mod node;
 mod partition;
 mod reservation;

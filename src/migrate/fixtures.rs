@@ -12,3 +12,19 @@ pub(crate) fn recorded(recording: &str, path: &str) -> Option<Vec<u8>> {
 pub(crate) fn state_file(release: Release, path: &str) -> Option<Vec<u8>> {
     recorded(release.name(), &format!("state/{path}"))
 }
+
+/// Returns what Slurm's commands printed before slurmctld stopped.
+pub(crate) fn listing(recording: &str) -> String {
+    String::from_utf8(recorded(recording, "listing").unwrap()).unwrap()
+}
+
+/// Returns `first` and the later releases.
+pub(crate) fn since(first: Release) -> impl Iterator<Item = Release> {
+    Release::ALL.into_iter().filter(move |release| *release >= first)
+}
+
+/// Names the recordings with a select plugin other than cons_tres.
+pub(crate) fn of_other_select_plugins() -> impl Iterator<Item = String> {
+    let cons_res = [Release::V22_05, Release::V23_02].map(|release| format!("{release}-cons_res"));
+    Release::ALL.map(|release| format!("{release}-linear")).into_iter().chain(cons_res)
+}

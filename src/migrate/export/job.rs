@@ -24,8 +24,8 @@ pub(super) fn record(
     if (template.job_id, template.restart_cnt) != (job.id.0, job.restarts) {
         (record.job_id, record.restart_cnt) = (job.id.0, job.restarts);
         (record.step_id.job_id, record.step_id.sluid) = (job.id.0, job.attempt.0);
-        // slurmdbd 22.05 numbers its records itself, and finds this one by ID and submission time.
-        record.db_index = if release == Release::V22_05 { 0 } else { job.attempt.0 };
+        // Before 24.11 slurmdbd numbers its records, and finds this one by ID and submission time.
+        record.db_index = if release < Release::V24_11 { 0 } else { job.attempt.0 };
         record.db_flags = NOT_SCHEDULED;
     }
     if let Some(details) = &mut record.details {

@@ -10,7 +10,7 @@ use super::{Exported, convert};
 use crate::fixtures::state_file;
 use crate::import::Severity;
 use crate::import::jobs::tests::imported;
-use crate::slurm_state::{RELEASES, file, read_jobs, read_triggers};
+use crate::slurm_state::{file, read_jobs, read_triggers};
 
 const ROOT: Actor = Actor { uid: 0, privileged: true };
 const CANCEL: TaskAct = TaskAct::Kill { signal: 9, flags: 0 };
@@ -49,7 +49,7 @@ fn losses(exported: &Exported, cause: &str) -> Vec<String> {
 
 #[test]
 fn pending_jobs_are_kept_and_those_with_nodes_are_reported() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let (exported, again) = there_and_back(release, |_| {});
         assert!(again.jobs().map(|job| job.id.0).eq([8].into_iter().chain(12..=20)));
         assert_eq!((exported.pending, exported.findings.lost_count()), (16, 9));
@@ -63,7 +63,7 @@ fn pending_jobs_are_kept_and_those_with_nodes_are_reported() {
 
 #[test]
 fn cancelled_jobs_and_tasks_are_left_out_and_their_dependents_do_not_start() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let (_, again) = there_and_back(release, |cluster| {
             act(cluster, 2, None, CANCEL);
             act(cluster, 16, None, CANCEL);
@@ -80,7 +80,7 @@ fn cancelled_jobs_and_tasks_are_left_out_and_their_dependents_do_not_start() {
 
 #[test]
 fn split_tasks_keep_their_ids_and_holds_and_updates_are_reported() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let update = |changes| TaskAct::Update(Box::new(changes));
         let (exported, again) = there_and_back(release, |cluster| {
             let priority = Some(PriorityChange::Hold { as_user: false });
@@ -95,8 +95,22 @@ fn split_tasks_keep_their_ids_and_holds_and_updates_are_reported() {
 }
 
 #[test]
+fn a_new_record_has_no_index_if_slurmdbd_assigns_them() {
+    for release in Release::ALL {
+        let (exported, _) = there_and_back(release, |cluster| {
+            let priority = Some(PriorityChange::Hold { as_user: false });
+            let changes = Box::new(JobChanges { priority, ..Default::default() });
+            act(cluster, 8, Some("4"), TaskAct::Update(changes));
+        });
+        let saved = read_jobs(&exported.job_state).unwrap();
+        let task = saved.jobs.iter().find(|record| record.job_id == 22).unwrap();
+        assert_eq!(task.db_index == 0, release < Release::V24_11, "{release}");
+    }
+}
+
+#[test]
 fn an_array_keeps_the_failure_of_a_task_that_is_left_out() {
-    for release in RELEASES {
+    for release in Release::ALL {
         for (cancelled, has_failed) in [(None, false), (Some("5"), true)] {
             let (exported, _) = there_and_back(release, |cluster| {
                 cancelled.into_iter().for_each(|task| act(cluster, 8, Some(task), CANCEL));

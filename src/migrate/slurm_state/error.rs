@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use flurm_wire::{DecodeError, Release};
-
-use super::RELEASES;
+use flurm_wire::{DecodeError, Release, Unsupported};
 
 /// A state file that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,7 +20,7 @@ pub struct StateError {
 /// The defect behind a [`StateError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// The header has this protocol version, which is not that of one of [`RELEASES`].
+    /// The header has this protocol version, which is not that of a [`Release`].
     UnsupportedVersion(u16),
     /// The file is truncated or damaged, or holds data of an unsupported plugin.
     Malformed(DecodeError),
@@ -49,12 +47,19 @@ impl fmt::Display for StateError {
         }
         match &self.cause {
             Cause::Malformed(error) => write!(f, ": {error}"),
-            Cause::UnsupportedVersion(version) => write!(
-                f,
-                ": protocol version {version} is not supported; state can be read from Slurm {}, \
-                 so run slurmctld of one of those releases on it first",
-                RELEASES.map(Release::name).join(", ")
-            ),
+            Cause::UnsupportedVersion(version) => {
+                let (oldest, newest) = (Release::OLDEST, Release::NEWEST);
+                let remedy = match Release::for_peer(*version) {
+                    Err(Unsupported::Older(_)) => "it is older, so upgrade slurmctld first",
+                    Err(Unsupported::Newer(_)) => "it is newer, so it needs a later FLURM",
+                    Err(Unsupported::Odd(_)) | Ok(_) => "the file is damaged",
+                };
+                write!(
+                    f,
+                    ": protocol version {version} is not supported; state can be read from Slurm \
+                     {oldest} to {newest}, and {remedy}"
+                )
+            }
         }
     }
 }

@@ -2,22 +2,29 @@
 
 use flurm_wire::{DecodeError, NO_VAL, Reader, Wire};
 
-/// Decodes the named fields of a record, in order and by their types.
+/// Decodes the named fields of a record, in order and by their types. `field @ V23_02` is present
+/// from that release on.
 macro_rules! read_fields {
-    ($reader:expr => $record:ident: $($field:ident),+ $(,)?) => {
+    ($reader:expr => $record:ident: $($field:ident $(@ $since:ident)?),+ $(,)?) => {
         $(
-            $record.$field = flurm_wire::Wire::decode($reader).map_err(|error| {
-                error.within(concat!(stringify!($record), ".", stringify!($field)))
-            })?;
+            $(if $reader.release() >= flurm_wire::Release::$since)? {
+                $record.$field = flurm_wire::Wire::decode($reader).map_err(|error| {
+                    error.within(concat!(stringify!($record), ".", stringify!($field)))
+                })?;
+            }
         )+
     };
 }
 pub(super) use read_fields;
 
-/// Encodes the named fields of a record, in order and by their types.
+/// Encodes the fields that [`read_fields`] decodes.
 macro_rules! write_fields {
-    ($writer:expr => $record:ident: $($field:ident),+ $(,)?) => {
-        $(flurm_wire::Wire::encode(&$record.$field, $writer);)+
+    ($writer:expr => $record:ident: $($field:ident $(@ $since:ident)?),+ $(,)?) => {
+        $(
+            $(if $writer.release() >= flurm_wire::Release::$since)? {
+                flurm_wire::Wire::encode(&$record.$field, $writer);
+            }
+        )+
     };
 }
 pub(super) use write_fields;

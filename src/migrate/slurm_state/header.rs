@@ -4,9 +4,6 @@ use flurm_wire::{DecodeError, Reader, Release, UnixTime, Wire, Writer};
 
 use super::{Cause, StateError, file};
 
-/// The releases whose state files can be read.
-pub const RELEASES: [Release; 3] = [Release::V22_05, Release::V24_11, Release::V26_05];
-
 /// The string that starts the files that slurmctld's own modules write.
 const SIGNATURE: &str = "PROTOCOL_VERSION";
 
@@ -64,10 +61,9 @@ impl<'a> StateFile<'a> {
 
     fn open(name: &'static str, bytes: &'a [u8], mut r: Reader<'a>) -> Result<Self, StateError> {
         let version = r.u16().map_err(|error| StateError::malformed(name, None, error))?;
-        let known = Release::from_version(version);
-        let Some(release) = known.filter(|release| RELEASES.contains(release)) else {
+        let Some(release) = Release::from_version(version) else {
             let cause = Cause::UnsupportedVersion(version);
-            return Err(StateError { file: name.to_owned(), release: known, record: None, cause });
+            return Err(StateError { file: name.to_owned(), release: None, record: None, cause });
         };
         let mut reader = Reader::new(release, bytes);
         reader.stand_before(r.ahead());
@@ -110,7 +106,7 @@ impl<'a> StateFile<'a> {
 pub struct ClusterName {
     /// `ClusterName`.
     pub name: String,
-    /// The cluster's ID, which is part of every SLUID. Absent in 22.05.
+    /// The cluster's ID, which is part of every SLUID. Absent before 24.11.
     pub id: Option<u16>,
 }
 

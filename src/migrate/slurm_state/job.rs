@@ -43,9 +43,9 @@ pub(crate) fn write_idle_jobs(state: &JobState) -> Vec<u8> {
     w.u32(state.job_id_sequence);
     state.bf_when_last_cycle.encode(&mut w);
     for job in &state.jobs {
-        match state.header.release {
-            Release::V22_05 => job_before_24_05::encode_idle(job, &mut w),
-            _ => job.encode(&mut w),
+        match state.header.release < Release::V24_05 {
+            true => job_before_24_05::encode_idle(job, &mut w),
+            false => job.encode(&mut w),
         }
     }
     w.into_bytes()
@@ -62,7 +62,7 @@ const fn is_job_id(id: u32) -> bool {
 
 fn fill(job: &mut JobStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
     let release = r.release();
-    if release == Release::V22_05 {
+    if release < Release::V24_05 {
         job_before_24_05::fill(job, r)?;
     } else {
         job.fill(r)?;
@@ -90,9 +90,11 @@ fn complete(details: &mut JobStateDetails, release: Release) {
         details.pn_min_cpus = details.orig_pn_min_cpus;
         details.pn_min_memory = details.orig_pn_min_memory;
     }
-    if release == Release::V22_05 {
+    if release < Release::V24_11 {
         details.ntasks_per_tres = NO_VAL16;
         details.oom_kill_step = NO_VAL16;
+    }
+    if release < Release::V24_05 {
         details.resv_port_cnt = NO_VAL16;
     }
 }

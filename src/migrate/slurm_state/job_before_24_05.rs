@@ -1,9 +1,9 @@
-//! The layout of a job and its steps in 22.05, which predates the step manager's records.
+//! The layout of a job and its steps from 22.05 to 23.11, which predate the step manager's records.
 
 use flurm_base::slurm::{WAIT_PROLOG, job_state};
 use flurm_wire::codec::{Count16, Flag8};
 use flurm_wire::records::{SELECT_CONS_TRES, SWITCH_NONE, SelectJobInfo};
-use flurm_wire::{Codec, DecodeError, NO_VAL, Reader, Wire, Writer};
+use flurm_wire::{Codec, DecodeError, NO_VAL, Reader, Release, Wire, Writer};
 
 use super::fields::{is_marked, read_fields, unless_no_val, write_fields};
 use super::{JobStateDetails, JobStateRecord, StepStateRecord};
@@ -18,14 +18,16 @@ const SELECT_LINEAR: u32 = 102;
 macro_rules! job_numbers {
     ($each:ident, $io:expr => $record:ident) => {
         $each!($io => $record:
-            assoc_id, batch_features, container, delay_boot, job_id, user_id, group_id, time_limit,
-            time_min, priority, alloc_sid, total_cpus, total_nodes, cpu_cnt, exit_code, derived_ec,
-            db_index, resv_id, next_step_id, het_job_id, het_job_id_set, het_job_offset, qos_id,
-            req_switch, wait4switch, profile, db_flags, last_sched_eval, preempt_time, start_time,
-            end_time, end_time_exp, suspend_time, pre_sus_time, resize_time, tot_sus_time, deadline,
-            site_factor, direct_set_prio, job_state, kill_on_node_fail, batch_flag, mail_type,
-            state_reason, state_reason_prev_db, reboot, restart_cnt, wait_all_nodes, warn_flags,
-            warn_signal, warn_time, limit_set, state_desc, resp_host, alloc_resp_port, other_port,
+            assoc_id, batch_features, container, container_id @ V23_02, delay_boot,
+            failed_node @ V23_02, job_id, user_id, group_id, time_limit, time_min, priority,
+            alloc_sid, total_cpus, total_nodes, cpu_cnt, exit_code, derived_ec, db_index, resv_id,
+            next_step_id, het_job_id, het_job_id_set, het_job_offset, qos_id, req_switch,
+            wait4switch, profile, db_flags, last_sched_eval, preempt_time,
+            prolog_launch_time @ V23_11, start_time, end_time, end_time_exp, suspend_time,
+            pre_sus_time, resize_time, tot_sus_time, deadline, site_factor, direct_set_prio,
+            job_state, kill_on_node_fail, batch_flag, mail_type, state_reason, state_reason_prev_db,
+            reboot, restart_cnt, wait_all_nodes, warn_flags, warn_signal, warn_time, limit_set,
+            state_desc, resp_host, alloc_resp_port, other_port,
         );
     };
 }
@@ -33,8 +35,8 @@ macro_rules! job_names {
     ($each:ident, $io:expr => $record:ident) => {
         $each!($io => $record:
             nodes, partition, name, user_name, wckey, alloc_node, account, admin_comment, comment,
-            gres_used, network, licenses, mail_user, mcs_label, resv_name, batch_host, burst_buffer,
-            burst_buffer_state, system_comment,
+            extra @ V23_02, gres_used, network, licenses, lic_req @ V23_02, mail_user, mcs_label,
+            resv_name, batch_host, burst_buffer, burst_buffer_state, system_comment,
         );
     };
 }
@@ -68,8 +70,8 @@ macro_rules! details_options {
             open_mode, overcommit, prolog_running, orig_pn_min_cpus, orig_pn_min_memory,
             pn_min_tmp_disk, cpu_freq_min, cpu_freq_max, cpu_freq_gov, begin_time, accrue_time,
             submit_time, req_nodes, exc_nodes, features, cluster_features, prefer, features_use,
-            depend_list, dependency, orig_dependency, std_err, std_in, std_out, submit_line,
-            work_dir,
+            job_size_bitmap @ V23_02, depend_list, dependency, orig_dependency, std_err, std_in,
+            std_out, submit_line, work_dir,
         );
     };
 }
@@ -104,6 +106,9 @@ pub(super) fn fill(job: &mut JobStateRecord, r: &mut Reader<'_>) -> Result<(), D
         job.fed_details = Some(Wire::decode(r)?);
     }
     job_tres_options!(read_fields, r => job);
+    if r.release() >= Release::V23_11 {
+        job.id = Flag8::decode(r)?;
+    }
     Ok(())
 }
 
@@ -143,6 +148,9 @@ pub(super) fn encode_idle(job: &JobStateRecord, w: &mut Writer) {
     job_tres_strings!(write_fields, w => job);
     w.u16(0);
     job_tres_options!(write_fields, w => job);
+    if w.release() >= Release::V23_11 {
+        Flag8::encode(&job.id, w);
+    }
 }
 
 fn encode_details(details: &JobStateDetails, w: &mut Writer) {
@@ -161,7 +169,8 @@ fn step(r: &mut Reader<'_>) -> Result<StepStateRecord, DecodeError> {
     let mut step = StepStateRecord::default();
     read_fields!(r => step:
         step_id, step_het_comp, cyclic_alloc, srun_pid, port, cpus_per_task, container,
-        resv_port_cnt, state, start_protocol_ver, flags, cpu_count, pn_min_memory, exit_code,
+        container_id @ V23_02, resv_port_cnt, state, start_protocol_ver, flags,
+        cpu_alloc_reps @ V23_11, cpu_alloc_values @ V23_11, cpu_count, pn_min_memory, exit_code,
     );
     if step.exit_code != NO_VAL {
         read_fields!(r => step: exit_node_bitmap);
@@ -175,7 +184,7 @@ fn step(r: &mut Reader<'_>) -> Result<StepStateRecord, DecodeError> {
     if is_marked(r, 1)? {
         step.step_layout = Some(Wire::decode(r)?);
     }
-    // Plugin data has no length in this release, so unknown data cannot be skipped.
+    // Plugin data has no length in these releases, so unknown data cannot be skipped.
     if r.u8()? != 0 && r.u32()? != SWITCH_NONE {
         return Err(r.invalid(
             "step has data of a switch plugin other than switch/none; let running steps finish",

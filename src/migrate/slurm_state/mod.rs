@@ -1,9 +1,9 @@
-//! Readers of the files in slurmctld's `StateSaveLocation`, for the releases in [`RELEASES`].
+//! Readers of the files in slurmctld's `StateSaveLocation`, for every [`flurm_wire::Release`].
 //!
 //! Each reader takes the bytes of one file and returns records that have the same shape in every
 //! release. Fields carry Slurm's names and raw values, `NO_VAL` and `INFINITE` included. Jobs,
-//! steps, nodes and partitions are the records of [`flurm_wire::records`], because slurmctld saves
-//! them in the layout in which it sends them to a step manager.
+//! steps, nodes and partitions are the records of [`flurm_wire::records`], because from 24.05 slurmctld
+//! saves them in the layout in which it sends them to a step manager.
 //!
 //! Most files have no record count and no checksum, so a file that was cut exactly between two
 //! records reads as a shorter one. slurmctld replaces its files atomically.
@@ -23,6 +23,7 @@ mod reservation;
 mod tests;
 mod trigger;
 
+pub use crate::compat::slurm_state::*;
 pub use accounting::{
     AssocMgrState, DecayTimes, TresState, UsageRecord, UsageState, read_assoc_mgr,
     read_assoc_usage, read_decay_times, read_qos_usage, read_tres,
@@ -33,7 +34,7 @@ pub use error::{Cause, StateError};
 pub use flurm_wire::records::{
     ArrayState, JobStateDetails, JobStateRecord, NodeStateRecord, PartStateRecord, StepStateRecord,
 };
-pub use header::{ClusterName, Header, RELEASES, read_cluster_name};
+pub use header::{ClusterName, Header, read_cluster_name};
 pub(crate) use job::{IN_DATABASE, write_idle_jobs};
 pub use job::{JobState, read_jobs};
 pub use node::{NodeState, SackdHost, read_nodes};

@@ -1,6 +1,6 @@
 //! `node_state`: the state of every node, dynamic ones included.
 
-use flurm_wire::records::{GRES_MAGIC, GresNodeState};
+use flurm_wire::records::{GRES_MAGIC, GresNodeState, GresTopology};
 use flurm_wire::{DecodeError, List, Reader, Release, UnixTime, Wire};
 
 use super::fields::read_fields;
@@ -21,7 +21,7 @@ pub struct NodeState {
     /// The hosts whose `sackd` gets its configuration from slurmctld.
     pub sackd_hosts: Vec<SackdHost>,
     /// The nodes, in the order of slurmctld's node table. `comm_name` is `NodeAddr`.
-    /// `protocol_version` is that of the node's slurmd. 22.05 does not save `port`, and no release
+    /// `protocol_version` is that of the node's slurmd. `port` is saved from 23.11, and no release
     /// saves a `weight` that was set with `scontrol update`.
     pub nodes: Vec<NodeStateRecord>,
 }
@@ -37,7 +37,7 @@ pub struct SackdHost {
     pub hostname: Option<String>,
     /// Its address.
     pub nodeaddr: Option<String>,
-    /// The port on which it takes updates; 0 in 24.11.
+    /// The port on which it takes updates; 0 before 25.05.
     #[wire(since = V25_05)]
     pub port: u16,
 }
@@ -52,8 +52,10 @@ pub fn read_nodes(bytes: &[u8]) -> Result<NodeState, StateError> {
 }
 
 fn fill_settings(state: &mut NodeState, r: &mut Reader<'_>) -> Result<(), DecodeError> {
-    if r.release() >= Release::V24_11 {
-        read_fields!(r => state: suspend_exc_nodes, suspend_exc_parts, suspend_exc_states);
+    read_fields!(r => state:
+        suspend_exc_nodes @ V23_02, suspend_exc_parts @ V23_02, suspend_exc_states @ V23_02,
+    );
+    if r.release() >= Release::V23_11 {
         state.sackd_hosts = List::decode(r)?.unwrap_or_default();
     }
     if r.release() >= Release::V26_05 {
@@ -66,29 +68,45 @@ fn fill(node: &mut NodeStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeErro
     if r.release() >= Release::V26_05 {
         let _table_index = r.u32()?;
     }
-    if r.release() == Release::V22_05 {
-        fill_22_05(node, r)?;
+    if r.release() < Release::V24_05 {
+        fill_before_24_05(node, r)?;
     } else {
         node.fill(r)?;
     }
     if node.name.is_none() { Err(r.invalid("node without a name")) } else { Ok(()) }
 }
 
-fn fill_22_05(node: &mut NodeStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
+fn fill_before_24_05(node: &mut NodeStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
     read_fields!(r => node:
         comm_name, name, node_hostname, comment, extra, reason, features, features_act, gres,
-        cpu_spec_list, next_state, node_state, cpu_bind, cpus, boards, tot_sockets, cores,
-        core_spec_cnt, threads, real_memory, tmp_disk, reason_uid, reason_time, boot_req_time,
-        power_save_req_time, last_response, protocol_version, mcs_label,
+        instance_id @ V23_11, instance_type @ V23_11, cpu_spec_list, next_state, node_state,
+        cpu_bind, cpus, boards, tot_sockets, cores, core_spec_cnt, threads, real_memory, tmp_disk,
+        reason_uid, reason_time, resume_after @ V23_02, boot_req_time, power_save_req_time,
+        last_response, port @ V23_11, protocol_version, mcs_label,
     );
     for _ in 0..r.u16()? {
-        if r.u32()? != GRES_MAGIC {
-            return Err(r.invalid("GRES record without its magic number"));
-        }
-        let mut gres = GresNodeState::default();
-        read_fields!(r => gres: plugin_id, gres_cnt_avail, gres_bitmap_size);
-        node.gres_list.push(gres);
+        node.gres_list.push(gres_before_24_05(r)?);
     }
     read_fields!(r => node: weight);
     Ok(())
+}
+
+fn gres_before_24_05(r: &mut Reader<'_>) -> Result<GresNodeState, DecodeError> {
+    if r.u32()? != GRES_MAGIC {
+        return Err(r.invalid("GRES record without its magic number"));
+    }
+    let mut gres = GresNodeState::default();
+    read_fields!(r => gres:
+        plugin_id, config_flags @ V23_02, gres_cnt_avail, gres_bitmap_size, topo_cnt @ V23_02,
+    );
+    for _ in 0..gres.topo_cnt {
+        let mut topology = GresTopology::default();
+        read_fields!(r => topology: core_bitmap, gres_bitmap);
+        gres.topo.push(topology);
+    }
+    read_fields!(r => gres:
+        topo_gres_cnt_alloc @ V23_02, topo_gres_cnt_avail @ V23_02, topo_type_id @ V23_02,
+        topo_type_name @ V23_02,
+    );
+    Ok(gres)
 }

@@ -23,19 +23,20 @@ pub fn read_partitions(bytes: &[u8]) -> Result<PartitionState, StateError> {
 }
 
 fn fill(part: &mut PartStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
-    if r.release() == Release::V22_05 {
-        fill_22_05(part, r)?;
+    if r.release() < Release::V24_05 {
+        fill_before_24_05(part, r)?;
     } else {
         part.fill(r)?;
     }
     if part.name.is_none() { Err(r.invalid("partition without a name")) } else { Ok(()) }
 }
 
-fn fill_22_05(part: &mut PartStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
-    read_fields!(r => part:
-        cpu_bind, name, grace_time, max_time, default_time, max_cpus_per_node, max_nodes, min_nodes,
-    );
+fn fill_before_24_05(part: &mut PartStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
     part.max_cpus_per_socket = INFINITE;
+    read_fields!(r => part:
+        cpu_bind, name, grace_time, max_time, default_time, max_cpus_per_node,
+        max_cpus_per_socket @ V23_02, max_nodes, min_nodes,
+    );
     part.flags = r.u16()?.into();
     read_fields!(r => part:
         max_share, over_time_limit, preempt_mode, priority_job_factor, priority_tier, state_up,

@@ -39,7 +39,7 @@ pub struct ResvStateRecord {
     pub partition: Option<String>,
     /// Seconds.
     pub purge_comp_time: u32,
-    /// `NO_VAL` after 22.05.
+    /// `NO_VAL` from 24.05.
     pub resv_watts: u32,
     /// The start that listings show. With `TIME_FLOAT`, seconds from now.
     pub start_time_first: UnixTime,
@@ -80,25 +80,20 @@ pub fn read_reservations(bytes: &[u8]) -> Result<ReservationState, StateError> {
 
 fn fill(resv: &mut ResvStateRecord, r: &mut Reader<'_>) -> Result<(), DecodeError> {
     let release = r.release();
-    read_fields!(r => resv: accounts, burst_buffer);
-    if release >= Release::V24_11 {
-        read_fields!(r => resv: comment);
-    }
     read_fields!(r => resv:
-        core_cnt, end_time, features, flags, licenses, max_start_delay, name, node_cnt, node_list,
-        partition, purge_comp_time,
+        accounts, burst_buffer, comment @ V23_02, core_cnt, end_time, features, flags, licenses,
+        max_start_delay, name, node_cnt, node_list, partition, purge_comp_time,
     );
-    resv.resv_watts = if release < Release::V26_05 { r.u32()? } else { NO_VAL };
-    read_fields!(r => resv: start_time_first, tres_fmt_str, users, groups);
-    if release >= Release::V26_05 {
-        read_fields!(r => resv: qos, allowed_parts);
-    }
-    read_fields!(r => resv: assoc_list, boot_time);
+    resv.resv_watts = if release < Release::V25_11 { r.u32()? } else { NO_VAL };
+    read_fields!(r => resv:
+        start_time_first, tres_fmt_str, users, groups, qos @ V25_11, allowed_parts @ V25_11,
+        assoc_list, boot_time,
+    );
     resv.core_resrcs = unless_no_val(r)?;
     read_fields!(r => resv:
         duration, resv_id, start_time_prev, start_time, idle_start_time, tres_str, ctld_flags,
     );
-    if release >= Release::V24_11 {
+    if release >= Release::V23_11 {
         resv.gres_list_alloc = Count16::decode(r)?;
     }
     if resv.name.is_none() { Err(r.invalid("reservation without a name")) } else { Ok(()) }

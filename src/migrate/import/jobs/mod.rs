@@ -121,16 +121,16 @@ fn add(
     Ok(())
 }
 
-/// The index of the job's record. slurmctld 22.05 saves `NO_VAL64` while it waits for one.
+/// The index of the job's record. Before 24.11, slurmctld saves `NO_VAL64` while it waits for one.
 fn index(job: &JobStateRecord) -> Option<u64> {
     Some(job.db_index).filter(|index| ![0, NO_VAL64].contains(index))
 }
 
 /// Whether slurmdbd has confirmed the job's record.
 fn is_stored(release: Release, job: &JobStateRecord) -> bool {
-    match release {
-        Release::V22_05 => index(job).is_some(),
-        _ => job.db_flags & slurm_state::IN_DATABASE != 0,
+    match release < Release::V24_11 {
+        true => index(job).is_some(),
+        false => job.db_flags & slurm_state::IN_DATABASE != 0,
     }
 }
 

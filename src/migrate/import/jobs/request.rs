@@ -166,8 +166,8 @@ fn text(value: &Option<String>) -> Option<Text> {
 fn description(release: Release, saved: Saved<'_>) -> JobDesc {
     let Saved { job, details } = saved;
     let internal = INTERNAL_FLAGS.iter().fold(0_u64, |mask, bit| mask | 1 << bit);
-    // Before 25.11 that bit marks a resized job.
-    let resized = if release < Release::V25_11 { job_flags::EXTERNAL } else { 0 };
+    // Before 25.05 that bit marks a resized job.
+    let resized = if release < Release::V25_05 { job_flags::EXTERNAL } else { 0 };
     JobDesc {
         user_id: job.user_id,
         group_id: job.group_id,
@@ -262,8 +262,16 @@ fn placement(release: Release, saved: Saved<'_>) -> JobDesc {
 
 /// `--licenses`. The field `licenses` also has those of `--tres-per-task`.
 fn requested_licenses(job: &JobStateRecord) -> Option<Text> {
-    let has_own = job.tres_per_task.as_ref().is_none_or(|list| !list.contains("license/"));
+    let has_own = tres_per_task(job).is_none_or(|list| !list.contains("license/"));
     text(&job.lic_req).or_else(|| text(&job.licenses).filter(|_| has_own))
+}
+
+/// `--tres-per-task`, in which 23.02 writes `license:NAME` for `license/NAME`.
+fn tres_per_task(job: &JobStateRecord) -> Option<String> {
+    let entries = job.tres_per_task.as_ref()?.split(',').map(|entry| {
+        entry.strip_prefix("license:").map_or(entry.to_owned(), |rest| format!("license/{rest}"))
+    });
+    Some(Vec::from_iter(entries).join(","))
 }
 
 /// The counts of `--nodes`, if they are not one range.
@@ -301,7 +309,7 @@ fn size(Saved { job, details }: Saved<'_>) -> JobDesc {
         tres_per_job: text(&job.tres_per_job),
         tres_per_node: text(&job.tres_per_node),
         tres_per_socket: text(&job.tres_per_socket),
-        tres_per_task: text(&job.tres_per_task),
+        tres_per_task: text(&tres_per_task(job)),
         cpus_per_tres: text(&job.cpus_per_tres),
         mem_per_tres: text(&job.mem_per_tres),
         ..JobDesc::default()
@@ -322,9 +330,9 @@ fn size(Saved { job, details }: Saved<'_>) -> JobDesc {
 
 /// Encodes `share_res` and `whole_node` as `JOB_SHARED_*`.
 fn shared(release: Release, saved: Saved<'_>) -> u16 {
-    // 22.05 has an enumeration where later releases have flags.
+    // These are an enumeration before 24.05, and flags since.
     match (saved.details.share_res, saved.details.whole_node) {
-        (_, 3) if release == Release::V22_05 => 3,
+        (_, 3) if release < Release::V24_05 => 3,
         (_, flags) if flags & 8 != 0 => 4,
         (_, flags) if flags & 1 != 0 => 0,
         (_, flags) if flags & 2 != 0 => 2,

@@ -1,15 +1,15 @@
 //! Tests on the jobs that `ci/record-state` has recorded.
 
-use flurm_base::{JobId, Span, Time};
+use flurm_base::{BitSet, Hostlist, JobId, Span, Time};
 use flurm_model::{
     Actor, AssociationSource, Cluster, Command, Config, Hold, Job, JobBase, JobFlags, Launch,
-    Limit, Memory, Order, Reason, Sharing, StopCause,
+    Limit, Memory, Order, Reason, Sharing, StopCause, annotation,
 };
 use flurm_wire::Release;
 
-use crate::fixtures::{recorded, state_file};
+use crate::fixtures::{listing, recorded, since, state_file};
 use crate::import::{Converted, ImportError, Severity, Source, convert};
-use crate::slurm_state::{self, RELEASES, file};
+use crate::slurm_state::{self, Cause, file};
 
 /// A recording, with one file replaced or removed.
 pub(super) struct Recording(pub(super) Release, pub(super) Option<(&'static str, Option<Vec<u8>>)>);
@@ -87,7 +87,7 @@ fn losses(converted: &Converted) -> Vec<String> {
 }
 
 fn each_release(test: impl Fn(&Cluster, Release)) {
-    for release in RELEASES {
+    for release in Release::ALL {
         println!("{release}");
         let converted = converted(&Recording(release, None), ("", "")).unwrap();
         assert_eq!(losses(&converted), [""; 0]);
@@ -135,7 +135,7 @@ fn a_running_job_keeps_its_resources_and_steps() {
             (running.time_limit, &running.licenses),
             (Limit::Max(90), &vec![("lic".into(), 2)])
         );
-        assert_eq!(running.attempt.0 == 2 << 16, release < Release::V26_05);
+        assert_eq!(running.attempt.0 == 2 << 16, release < Release::V25_11);
         let shares = &running.allocation.as_ref().unwrap().shares;
         assert_eq!(
             shares.iter().map(|it| (it.cpus, it.tasks)).collect::<Vec<_>>(),
@@ -183,12 +183,69 @@ fn a_pending_job_keeps_its_request() {
         assert_eq!(job(cluster, 14).spec.size.memory, Some(Memory::PerCpu(200)));
         let later = job(cluster, 15);
         assert_eq!((later.hold, later.spec.sharing), (Hold::Admin, Some(Sharing::Exclusive)));
+        assert_eq!(job(cluster, 14).spec.sharing, Some(Sharing::Mcs));
         assert_eq!(job(cluster, 16).spec.sharing, None);
         let depends = |id| job(cluster, id).depends.as_ref().unwrap().to_string();
         assert_eq!(depends(13), "afterok:2(unfulfilled),afterany:8_5(unfulfilled)");
         assert_eq!(depends(14), "afternotok:2(unfulfilled)?after:12+5(unfulfilled)");
         assert_eq!(job(cluster, 20).is_cron(), release != Release::V22_05);
         assert_eq!(cluster.crontab(1002).is_some(), release != Release::V22_05);
+    });
+}
+
+#[test]
+fn options_that_came_with_23_02_are_kept() {
+    for release in since(Release::V23_02) {
+        let cluster = imported(release, &[]);
+        let counts = job(&cluster, 15).spec.requests.get::<annotation::NodeCounts>();
+        assert_eq!(counts.map(|counts| counts.0), Some("1,3"), "{release}");
+        let requests = &job(&cluster, 16).spec.requests;
+        assert_eq!(requests.extra.as_deref(), Some("note"), "{release}");
+        // One for the job, and one for each of its two tasks.
+        assert_eq!(requests.licenses.as_deref(), Some("lic:1,lic=2"), "{release}");
+    }
+}
+
+/// Compares a job with its line of `scontrol -d -o show job`.
+fn assert_listed(cluster: &Cluster, line: &str) {
+    let pairs = || line.split(' ').map(|pair| pair.split_once('=').unwrap());
+    let all = |key: &'static str| pairs().filter(move |pair| pair.0 == key).map(|pair| pair.1);
+    let value = |key| all(key).next().unwrap();
+    let job = job(cluster, value("JobId").parse().unwrap());
+    let state = match job.flags.has(JobFlags::COMPLETING) {
+        true => String::from("COMPLETING"),
+        false => format!("{:?}", job.base).to_uppercase(),
+    };
+    let (spec, submit) = (&job.spec, job.submit.secs().to_string());
+    let [account, qos] = [&spec.account, &spec.qos].map(|name| name.as_deref().unwrap());
+    assert_eq!(
+        [&spec.name, account, qos, &state, &job.partitions.join(","), &submit],
+        ["JobName", "Account", "QOS", "JobState", "Partition", "SubmitTime"].map(value),
+        "{line}"
+    );
+    if let (Limit::Max(minutes @ ..1_440), limit) = (job.time_limit, value("TimeLimit")) {
+        assert_eq!(format!("{:02}:{:02}:00", minutes / 60, minutes % 60), limit, "{line}");
+    } else {
+        assert!(["UNLIMITED", "365-00:00:00"].contains(&value("TimeLimit")), "{line}");
+    }
+    let mut listed = Vec::new();
+    for ((nodes, cpus), memory) in all("Nodes").zip(all("CPU_IDs")).zip(all("Mem")) {
+        // The recorded nodes have two threads a core.
+        let cores: BitSet = BitSet::parse(cpus, 16).unwrap().iter().map(|cpu| cpu / 2).collect();
+        let share = |node| (node, cores.clone(), memory.parse().unwrap());
+        listed.extend(Hostlist::parse(nodes).unwrap().iter().map(share));
+    }
+    let shares = job.allocation.iter().flat_map(|allocation| allocation.all());
+    let shares = shares.map(|it| (it.node.to_string(), it.cores.clone(), it.memory_mb));
+    assert_eq!(shares.collect::<Vec<_>>(), listed, "{line}");
+}
+
+#[test]
+fn every_job_is_as_scontrol_listed_it() {
+    each_release(|cluster, release| {
+        let listing = listing(release.name());
+        assert_eq!(listing.lines().count(), cluster.jobs_count());
+        listing.lines().for_each(|line| assert_listed(cluster, line));
     });
 }
 
@@ -215,8 +272,36 @@ fn jobs_that_cannot_be_carried_are_listed() {
 }
 
 #[test]
+fn one_file_of_an_unknown_release_stops_the_import() {
+    const AFTER_SIGNATURE: usize = 4 + "PROTOCOL_VERSION\0".len();
+    let signed = [file::JOBS, file::NODES, file::PARTITIONS, file::RESERVATIONS, file::TRIGGERS];
+    let plain = [file::TRES, file::ASSOC_MGR, file::ASSOC_USAGE, file::QOS_USAGE, file::FEDERATION];
+    let files = [signed.map(|name| (name, AFTER_SIGNATURE)), plain.map(|name| (name, 0))];
+    for (release, version, remedy) in [
+        (Release::OLDEST, Release::OLDEST.version() - 0x100, "it is older"),
+        (Release::NEWEST, Release::NEWEST.version() + 0x100, "it is newer"),
+        (Release::V23_11, Release::V23_11.version() + 1, "the file is damaged"),
+    ] {
+        for (name, at) in files.concat() {
+            let mut bytes = state_file(release, name).unwrap();
+            bytes[at..at + 2].copy_from_slice(&version.to_be_bytes());
+            let result = converted(&Recording(release, Some((name, Some(bytes)))), ("", ""));
+            let Err(ImportError::Unreadable(error)) = result else { panic!("{name} {version}") };
+            assert_eq!(
+                (&error.file[..], &error.cause),
+                (name, &Cause::UnsupportedVersion(version))
+            );
+            assert!(
+                error.to_string().contains(&format!("22.05 to 26.05, and {remedy}")),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_damaged_job_state_never_panics() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let saved = state_file(release, file::JOBS).unwrap();
         let mut errors = 0;
         for at in (0..saved.len()).step_by(199) {
@@ -249,7 +334,7 @@ fn priorities_of_started_jobs_and_the_default_partition_flag_are_carried() {
 
 #[test]
 fn a_pending_job_whose_record_has_a_sluid_keeps_it_as_its_attempt() {
-    for release in [Release::V24_11, Release::V26_05] {
+    for release in since(Release::V24_11) {
         let cluster = imported(release, &[]);
         let saved = slurm_state::read_jobs(&state_file(release, file::JOBS).unwrap()).unwrap();
         let held = saved.jobs.iter().find(|record| record.job_id == 12).unwrap();

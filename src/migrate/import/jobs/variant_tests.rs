@@ -8,7 +8,7 @@ use flurm_wire::{INFINITE, NO_VAL, Release, UnixTime};
 use super::tests::{Recording, configuration, job};
 use crate::fixtures::state_file;
 use crate::import::{Converted, Severity, convert_jobs};
-use crate::slurm_state::{self, JobState, JobStateRecord, RELEASES, file};
+use crate::slurm_state::{self, JobState, JobStateRecord, file};
 
 const RUNNING: u32 = 2;
 const ARRAY: u32 = 8;
@@ -20,7 +20,7 @@ fn each_variant(
     change: impl Fn(&mut JobState, Time),
     test: impl Fn(&Converted, Time),
 ) {
-    for release in RELEASES {
+    for release in Release::ALL {
         println!("{release}");
         let mut state = saved(release);
         let (config, at) = configuration(release, edit);

@@ -10,7 +10,7 @@ use flurm_wire::{Release, Wire, Writer};
 use super::Names;
 use crate::fixtures::{recorded, state_file};
 use crate::import::{Findings, Severity};
-use crate::slurm_state::{self, RELEASES, StateError, file};
+use crate::slurm_state::{self, StateError, file};
 
 struct Imported {
     cluster: Cluster,
@@ -60,7 +60,7 @@ fn imported(release: Release) -> Imported {
 
 #[test]
 fn only_real_differences_are_reported() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let imported = imported(release);
         let expected = vec![
             "node n2: Features differs from slurm.conf; the saved value is kept",
@@ -78,7 +78,7 @@ fn only_real_differences_are_reported() {
 
 #[test]
 fn nodes_keep_their_states_and_await_registration() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let Imported { cluster, .. } = imported(release);
         let node = |name: &str| cluster.node(name).unwrap();
         let n1 = node("n1");
@@ -95,7 +95,9 @@ fn nodes_keep_their_states_and_await_registration() {
         );
         assert_eq!((d1.base, &d1.reason[..]), (NodeBase::Down, "retired"));
         assert!(d1.flags.has(NodeFlags::DYNAMIC_NORM));
-        assert_eq!(d1.conf.port, if release == Release::V22_05 { 6818 } else { 17005 });
+        assert_eq!(d1.conf.port, if release < Release::V23_11 { 6818 } else { 17005 });
+        assert_eq!(d1.resume_at.is_some(), release >= Release::V23_02);
+        assert_eq!(node("n4").instance == ["i-4", "large"], release >= Release::V23_11);
     }
 }
 
@@ -117,7 +119,7 @@ fn an_allocated_node_that_is_still_off_is_powered_up() {
 
 #[test]
 fn reconfig_flags_decide_which_partition_changes_survive() {
-    for release in RELEASES {
+    for release in Release::ALL {
         for (line, state, minutes) in [
             ("", PartitionState::Up, 60),
             ("ReconfigFlags=KeepPartState\n", PartitionState::Drain, 60),
@@ -130,13 +132,14 @@ fn reconfig_flags_decide_which_partition_changes_survive() {
             let extra = &cluster.partition("extra").unwrap().conf;
             assert_eq!((extra.nodes.join(","), extra.hidden), (String::from("n3,n4"), true));
             assert_eq!(extra.allow_accounts, ["physics"]);
+            assert_eq!(extra.cpus_per_socket_max == Limit::Max(6), release >= Release::V23_02);
         }
     }
 }
 
 #[test]
 fn reservations_keep_their_cores_devices_and_times() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let Imported { cluster, at, .. } = imported(release);
         let reservation = |name: &str| cluster.reservation(name).unwrap();
         let [(node, part)] = &reservation("cores").parts[..] else { panic!("one node") };
@@ -150,7 +153,12 @@ fn reservations_keep_their_cores_devices_and_times() {
         assert!((35_998..=36_000).contains(&ahead.as_secs()), "{release}: {ahead:?}");
         assert_eq!(lasts, Some(Span::secs(1_800)));
         assert_eq!(reservation("seats").licenses, [(String::from("matlab"), 1)]);
-        if release > Release::V22_05 {
+        assert_eq!(nightly.comment.as_deref(), (release >= Release::V23_02).then_some("backup"));
+        if release >= Release::V25_11 {
+            let seats = reservation("seats");
+            assert!(seats.qos == ["high"] && seats.partitions_allowed == ["main"], "{seats:?}");
+        }
+        if release >= Release::V23_11 {
             let [(node, part)] = &reservation("gpus").parts[..] else { panic!("one node") };
             let gres = &part.gres[0];
             assert_eq!((node.as_str(), &gres.name[..], gres.devices.len()), ("n2", "gpu", 1));
@@ -174,7 +182,7 @@ fn a_reservation_on_an_unknown_node_is_lost() {
 
 #[test]
 fn usage_is_summed_up_the_account_tree() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let Imported { cluster, at, names, .. } = imported(release);
         assert!(names.qos.values().eq(["normal", "high"]));
         assert!(names.tres.values().any(|name| name == "gres/gpu"));
@@ -195,7 +203,7 @@ fn usage_is_summed_up_the_account_tree() {
 
 #[test]
 fn triggers_keep_their_events_and_programs() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let Imported { cluster, .. } = imported(release);
         let triggers: Vec<_> = cluster.triggers().map(|(_, trigger)| trigger).collect();
         let [down, drained] = &triggers[..] else { panic!("two triggers") };
@@ -238,7 +246,7 @@ fn a_damaged_file_gives_an_error_or_a_consistent_state() {
         file::ASSOC_MGR,
         file::ASSOC_USAGE,
     ];
-    for release in RELEASES {
+    for release in Release::ALL {
         let empty = begin(release, |text| text);
         for name in names {
             let whole = state_file(release, name).unwrap();

@@ -3,7 +3,7 @@
 use flurm_wire::{Fault, Release};
 
 use super::bytes;
-use crate::slurm_state::{self as state, Cause, RELEASES, StateError, file};
+use crate::slurm_state::{self as state, Cause, StateError, file};
 
 /// Reads a file and returns its number of records.
 type Count = fn(&[u8]) -> Result<usize, StateError>;
@@ -30,7 +30,7 @@ const EXHAUSTIVE_BYTES: usize = 6_000;
 
 #[test]
 fn a_truncated_file_is_an_error_unless_it_ends_between_records() {
-    for release in RELEASES {
+    for release in Release::ALL {
         for (name, read) in READERS {
             let whole = bytes(release, name);
             let cuts = (0..whole.len()).filter(|cut| *cut < EXHAUSTIVE_BYTES || cut % 97 == 0);
@@ -48,7 +48,7 @@ fn a_truncated_file_is_an_error_unless_it_ends_between_records() {
 
 #[test]
 fn trailing_bytes_are_an_error() {
-    for release in RELEASES {
+    for release in Release::ALL {
         for (name, read) in READERS {
             for tail in [&[0][..], &[0xff; 3]] {
                 assert!(read(&[&bytes(release, name), tail].concat()).is_err(), "{release} {name}");
@@ -64,7 +64,7 @@ fn changed_bytes_give_a_value_or_an_error() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (seed >> 33) as usize % below
     };
-    for release in RELEASES {
+    for release in Release::ALL {
         for (name, read) in READERS {
             let whole = bytes(release, name);
             for _ in 0..200 {
@@ -82,7 +82,7 @@ fn changed_bytes_give_a_value_or_an_error() {
 
 #[test]
 fn an_error_names_the_file_the_release_the_job_and_the_offset() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let whole = bytes(release, file::JOBS);
         let last = state::read_jobs(&whole).unwrap().jobs.pop().unwrap().job_id;
         let error = state::read_jobs(&whole[..whole.len() - 1]).unwrap_err();
@@ -95,17 +95,7 @@ fn an_error_names_the_file_the_release_the_job_and_the_offset() {
 }
 
 #[test]
-fn other_releases_and_other_files_are_refused() {
-    const VERSION_AT: usize = 4 + "PROTOCOL_VERSION\0".len();
-    let mut bytes = bytes(Release::V22_05, file::JOBS);
-    for (version, start) in [
-        (Release::V23_11.version(), "job_state (Slurm 23.11): protocol version 10240 is not"),
-        (0x2400, "job_state: protocol version 9216 is not supported"),
-    ] {
-        bytes[VERSION_AT..VERSION_AT + 2].copy_from_slice(&version.to_be_bytes());
-        let text = state::read_jobs(&bytes).unwrap_err().to_string();
-        assert!(text.starts_with(start) && text.contains("22.05, 24.11, 26.05"), "{text}");
-    }
+fn other_files_are_refused() {
     let error = state::read_nodes(b"NodeName=n1\n").unwrap_err();
     assert_eq!(error.to_string(), "node_state: not a slurmctld state file at byte 0");
     assert!(state::read_cluster_name(b"").is_err() && state::read_cluster_name(b"a|b").is_err());

@@ -4,8 +4,9 @@ use flurm_wire::launch_fields::gres_plugin_id;
 use flurm_wire::{BATCH_STEP, Bits, NO_VAL, Release};
 
 use super::{bytes, text};
+use crate::fixtures::{of_other_select_plugins, recorded, since};
 use crate::slurm_state::{
-    JobState, JobStateDetails, JobStateRecord, RELEASES, StepStateRecord, batch_files, file,
+    JobState, JobStateDetails, JobStateRecord, StepStateRecord, batch_files, file,
     read_environment, read_jobs, read_script,
 };
 
@@ -38,7 +39,7 @@ fn ones(bits: Option<&Bits>) -> Vec<u32> {
 
 #[test]
 fn every_job_and_the_next_id_are_read() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let state = read_jobs(&bytes(release, file::JOBS)).unwrap();
         assert_eq!((state.header.release, state.job_id_sequence), (release, 22));
         let states = state.jobs.iter().map(|job| (job.job_id, job.job_state & !UPDATE_DB));
@@ -59,7 +60,7 @@ fn every_job_and_the_next_id_are_read() {
 
 #[test]
 fn a_running_job_has_its_cores_memory_and_devices() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let job = job(release, 2);
         let texts = [&job.name, &job.account, &job.nodes, &job.batch_host, &job.licenses];
         assert_eq!(texts.map(text), ["steps", "physics", "n[1-2]", "n1", "lic:2"]);
@@ -84,7 +85,7 @@ fn a_running_job_has_its_cores_memory_and_devices() {
 
 #[test]
 fn a_running_step_has_its_layout_and_srun() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let job = job(release, 2);
         assert_eq!((job.next_step_id, text(&step(&job, BATCH_STEP).name)), (1, "batch"));
         let step = step(&job, 0);
@@ -100,7 +101,7 @@ fn a_running_step_has_its_layout_and_srun() {
 
 #[test]
 fn ended_suspended_and_interactive_jobs_keep_their_particulars() {
-    for release in RELEASES {
+    for release in Release::ALL {
         assert_eq!(job(release, 1).exit_code, 3 << 8);
         assert!(job(release, 3).suspend_time.0 > 0);
         assert_eq!(text(&job(release, 4).nodes_completing), "n3");
@@ -115,7 +116,7 @@ fn ended_suspended_and_interactive_jobs_keep_their_particulars() {
 
 #[test]
 fn heterogeneous_jobs_name_their_components() {
-    for release in RELEASES {
+    for release in Release::ALL {
         for (id, leader, offset) in [(6, 6, 0), (7, 6, 1), (17, 17, 0), (18, 17, 1)] {
             let job = job(release, id);
             assert_eq!((job.het_job_id, job.het_job_offset), (leader, offset));
@@ -127,7 +128,7 @@ fn heterogeneous_jobs_name_their_components() {
 
 #[test]
 fn a_throttled_array_has_a_mask_of_its_remaining_tasks() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let meta = job(release, 8);
         assert_eq!((meta.array_job_id, meta.array_task_id), (8, NO_VAL));
         let array = meta.array_recs.as_ref().unwrap();
@@ -142,7 +143,7 @@ fn a_throttled_array_has_a_mask_of_its_remaining_tasks() {
 
 #[test]
 fn a_held_job_has_its_request() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let job = job(release, 12);
         assert_eq!((job.priority, job.time_limit, job.time_min), (0, 30, 10));
         assert_eq!(
@@ -161,7 +162,7 @@ fn a_held_job_has_its_request() {
 
 #[test]
 fn dependencies_are_read_as_records() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let list = |id| {
             let list = details(release, id).depend_list.into_iter();
             let fields = |it: flurm_wire::messages::Dependency| {
@@ -179,7 +180,7 @@ fn dependencies_are_read_as_records() {
 
 #[test]
 fn a_cron_job_has_its_schedule() {
-    for release in [Release::V24_11, Release::V26_05] {
+    for release in since(Release::V23_02) {
         let entry = details(release, 20).crontab_entry.unwrap();
         assert_eq!((ones(entry.minute.as_ref()), ones(entry.hour.as_ref())), (vec![30], vec![4]));
         assert_eq!(entry.cronspec.as_deref(), Some("30 4 29 2 *"));
@@ -188,7 +189,7 @@ fn a_cron_job_has_its_schedule() {
 
 #[test]
 fn scripts_and_environments_keep_their_bytes() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let paths = batch_files(&job(release, 12)).unwrap();
         assert_eq!(paths.script, "hash.2/job.12/script");
         let script = read_script(&paths.script, &bytes(release, &paths.script)).unwrap();
@@ -208,8 +209,8 @@ fn scripts_and_environments_keep_their_bytes() {
 
 #[test]
 fn jobs_of_other_select_plugins_are_read() {
-    for recording in ["22.05-cons_res", "22.05-linear", "24.11-linear", "26.05-linear"] {
-        let bytes = crate::fixtures::recorded(recording, "state/job_state").unwrap();
+    for recording in of_other_select_plugins() {
+        let bytes = recorded(&recording, "state/job_state").unwrap();
         let [job] = &read_jobs(&bytes).unwrap().jobs[..] else { panic!("one job") };
         let cpus = if recording.ends_with("linear") { [16, 16] } else { [2, 2] };
         assert_eq!(*job.job_resrcs.as_ref().unwrap().cpus, cpus, "{recording}");
@@ -219,13 +220,14 @@ fn jobs_of_other_select_plugins_are_read() {
 
 #[test]
 fn pending_jobs_are_written_as_slurmctld_wrote_them() {
-    for release in crate::slurm_state::RELEASES {
+    for release in Release::ALL {
         let saved = bytes(release, "job_state");
         let state = crate::slurm_state::read_jobs(&saved).unwrap();
         let write = |jobs| crate::slurm_state::write_idle_jobs(&JobState { jobs, ..state.clone() });
         let header = write(Vec::new());
         assert!(saved.starts_with(&header), "{release}");
-        let pending: Vec<_> = state.jobs.iter().filter(|job| job.job_state == 0).collect();
+        let is_pending = |job: &&JobStateRecord| job.job_state & !UPDATE_DB == PENDING;
+        let pending: Vec<_> = state.jobs.iter().filter(is_pending).collect();
         assert_eq!(pending.len(), 10, "{release}");
         for job in pending {
             let record = write(vec![job.clone()]).split_off(header.len());

@@ -3,11 +3,12 @@
 use flurm_wire::Release;
 
 use super::{bytes, text};
-use crate::slurm_state::{self as state, RELEASES, file};
+use crate::fixtures::{listing, of_other_select_plugins, recorded};
+use crate::slurm_state::{self as state, file};
 
 #[test]
 fn nodes_have_their_reasons_and_updates() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let nodes = state::read_nodes(&bytes(release, file::NODES)).unwrap().nodes;
         let names: Vec<&str> = nodes.iter().map(|node| text(&node.name)).collect();
         assert_eq!(names, ["n1", "n2", "n3", "n4", "f1", "d1"]);
@@ -21,7 +22,7 @@ fn nodes_have_their_reasons_and_updates() {
 
 #[test]
 fn partitions_have_their_updates() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let all = state::read_partitions(&bytes(release, file::PARTITIONS)).unwrap().partitions;
         let [main, short, extra] = &all[..] else { panic!("three partitions") };
         assert_eq!((text(&main.name), main.flags & 1, text(&main.nodes)), ("main", 1, "n[1-4]"));
@@ -32,7 +33,7 @@ fn partitions_have_their_updates() {
 
 #[test]
 fn reservations_and_triggers_are_read() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let state = state::read_reservations(&bytes(release, file::RESERVATIONS)).unwrap();
         let names: Vec<&str> = state.reservations.iter().map(|it| text(&it.name)).collect();
         assert_eq!(names[..4], ["cores", "nightly", "floating", "seats"]);
@@ -50,7 +51,7 @@ fn reservations_and_triggers_are_read() {
 
 #[test]
 fn usage_belongs_to_named_associations_and_qos() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let cache = state::read_assoc_mgr(&bytes(release, file::ASSOC_MGR)).unwrap();
         let alice = cache.associations.iter().find(|it| text(&it.user) == "alice").unwrap();
         let high = cache.qos.iter().find(|qos| text(&qos.name) == "high").unwrap();
@@ -72,10 +73,21 @@ fn usage_belongs_to_named_associations_and_qos() {
 
 #[test]
 fn the_cluster_has_a_name_and_no_backlog() {
-    for release in RELEASES {
+    for release in Release::ALL {
         let cluster = state::read_cluster_name(&bytes(release, file::CLUSTER_NAME)).unwrap();
-        assert_eq!((&cluster.name[..], cluster.id.is_some()), ("site", release > Release::V22_05));
+        assert_eq!((&cluster.name[..], cluster.id.is_some()), ("site", release >= Release::V24_11));
         assert_eq!(state::read_federation_name(&bytes(release, file::FEDERATION)), Ok(None));
         assert_eq!(state::count_dbd_messages(&bytes(release, file::DBD_MESSAGES)), Ok(0));
+    }
+}
+
+#[test]
+fn unsent_accounting_records_are_counted_as_by_sdiag() {
+    for recording in of_other_select_plugins() {
+        let saved = recorded(&recording, "state/dbd.messages").unwrap();
+        let count = state::count_dbd_messages(&saved).unwrap();
+        assert!(count > 0, "{recording}");
+        assert_eq!(format!("DBD Agent queue size: {count}\n"), listing(&recording), "{recording}");
+        assert!(state::count_dbd_messages(&saved[..saved.len() - 1]).is_err(), "{recording}");
     }
 }

@@ -11,6 +11,7 @@ use clap::Args;
 use flurm_conf::Conf;
 use flurm_host::controller::recovery::{self, SLURM_JOB_STATE, Stopped};
 use flurm_migrate::import::{self, Converted, Source};
+use flurm_migrate::slurm_state::read_jobs;
 use flurm_rt::{Clock, Ident};
 use flurm_rt_tokio::{SystemClock, Tokio, Users};
 use tokio::runtime::Runtime;
@@ -145,9 +146,16 @@ pub(super) fn check(path: &Path) -> Result<ExitCode, MigrateError> {
 pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, MigrateError> {
     let conf = conf_files::slurm_conf(path).map_err(InvalidConf::from)?;
     slurmctld::check_stopped(&conf)?;
-    let runtime = runtime()?;
+    let (runtime, location) = (runtime()?, &conf.paths.state_save_location);
+    runtime.block_on(drop_privileges(&conf.slurm_user))?;
+    // Opening the data directory creates it, so state of an unknown release is refused first.
+    if let Ok(bytes) = std::fs::read(Path::new(location).join(SLURM_JOB_STATE)) {
+        read_jobs(&bytes).map_err(|error| MigrateError::Convert {
+            location: location.clone(),
+            source: error.into(),
+        })?;
+    }
     let (stopped, digest) = runtime.block_on(async {
-        drop_privileges(&conf.slurm_user).await?;
         let host = options.host.as_deref();
         let stopped = Stopped::open(Tokio::new(), path, &startup::own(), host)
             .await
@@ -156,7 +164,6 @@ pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, Migrate
         let digest = stopped.slurm_digest().await.map_err(MigrateError::Import)?;
         Ok::<_, MigrateError>((stopped, digest))
     })?;
-    let location = &conf.paths.state_save_location;
     let digest = digest.ok_or_else(|| MigrateError::NoState(location.clone()))?;
     let converted = convert(&runtime, path, &conf)?;
     print!("{}", report::state(&converted));

@@ -1,6 +1,6 @@
 //! Copies of rolled-up usage. It cannot be computed again, because its jobs may have been purged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Zone;
 use flurm_base::calendar::DAY_S;
@@ -137,9 +137,15 @@ impl Resolution {
         cluster: &str,
         replies: &UsageReplies,
     ) -> Result<usize, StoreError> {
-        let mut starts: Vec<i64> = replies.cluster.iter().map(|it| it.period_start.0).collect();
-        starts.sort_unstable();
-        starts.dedup();
+        let (sums, mut inconsistent) = (association_sums(replies), 0);
+        let of_wckeys = || replies.wckeys.iter().flat_map(|it| it.accounting_list.iter().flatten());
+        let of_cluster: BTreeSet<i64> =
+            replies.cluster.iter().map(|it| it.period_start.0).collect();
+        // A cluster's first hour starts at its registration; its associations' starts on the hour.
+        let is_wanted = |start: i64| of_cluster.range(start..start + HOUR_S).next().is_some();
+        let others = sums.keys().map(|key| key.1).chain(of_wckeys().map(|it| it.period_start.0));
+        let mut starts = of_cluster.clone();
+        starts.extend(others.filter(|start| is_wanted(*start)));
         let names = || (cluster.to_owned(), self.0.name().to_owned());
         for table in [ClusterUsage::TABLE, AssociationUsage::TABLE, WcKeyUsage::TABLE] {
             for start in &starts {
@@ -147,9 +153,7 @@ impl Resolution {
             }
         }
         replies.cluster.iter().try_for_each(|it| self.cluster_row(cluster, it).put(tx))?;
-        let is_wanted = |start: i64| starts.binary_search(&start).is_ok();
-        let mut inconsistent = 0;
-        for ((assoc_id, time_start, tres_id, qos_id), sum) in association_sums(replies) {
+        for ((assoc_id, time_start, tres_id, qos_id), sum) in sums {
             inconsistent += usize::from(sum < 0 && is_wanted(time_start));
             if sum > 0 && is_wanted(time_start) {
                 let ((cluster, period), allocated) = (names(), sum as u64);
@@ -165,7 +169,7 @@ impl Resolution {
                 .put(tx)?;
             }
         }
-        for it in replies.wckeys.iter().flat_map(|it| it.accounting_list.iter().flatten()) {
+        for it in of_wckeys() {
             let (time_start, allocated) = (it.period_start.0, it.alloc_secs);
             if allocated != 0 && is_wanted(time_start) {
                 let ((cluster, period), wckey_id, tres_id) = (names(), it.id, it.tres_rec.id);
@@ -230,4 +234,45 @@ pub fn hand_over_rollups(
     let final_until = rolled_until.map_or(0, |_| Period::Hour.shift(zone, until, -OPEN_HOURS));
     let cluster = cluster.to_owned();
     Progress { cluster, rolled_until: until, final_until, ..Progress::default() }.put(tx)
+}
+
+#[cfg(test)]
+mod tests {
+    use flurm_store::Memory;
+    use flurm_wire::UnixTime;
+    use flurm_wire::dbd::AccountingRecord;
+
+    use super::*;
+
+    #[test]
+    fn usage_of_the_hour_of_registration_is_copied() {
+        let record = |hour: i64| AccountingRecord {
+            alloc_secs: 60,
+            period_start: UnixTime(hour * HOUR_S),
+            ..AccountingRecord::default()
+        };
+        let accounting_list = Some(vec![record(9), record(10), record(11)]);
+        let replies = UsageReplies {
+            cluster: vec![ClusterAccounting {
+                period_start: UnixTime(10 * HOUR_S + 1234),
+                ..ClusterAccounting::default()
+            }],
+            associations: vec![Association {
+                accounting_list: accounting_list.clone(),
+                ..Association::default()
+            }],
+            wckeys: vec![WcKey { accounting_list, ..WcKey::default() }],
+            ..UsageReplies::default()
+        };
+        let mut store = Memory::default();
+        assert_eq!(Resolution::HOUR.put(&mut store, "c", &replies), Ok(0));
+        let all = |table| [Range::of(table, vec!["c".into()])];
+        let mut starts = Vec::new();
+        let table = AssociationUsage::TABLE;
+        rows::each(&mut store, all(table), |it: AssociationUsage| starts.push(it.time_start))
+            .unwrap();
+        let table = WcKeyUsage::TABLE;
+        rows::each(&mut store, all(table), |it: WcKeyUsage| starts.push(it.time_start)).unwrap();
+        assert_eq!(starts, [10 * HOUR_S; 2]);
+    }
 }

@@ -103,6 +103,9 @@ pub(crate) fn program(start: &Start) -> Option<TaskFuture> {
     if start.spawn.program.ends_with(programs::LUA) {
         return super::lua::program(start);
     }
+    if start.spawn.program.ends_with(programs::FEATURE_HELPER) {
+        return Some(super::feature_helper::program(start));
+    }
     if start.spawn.program.ends_with(programs::GPU) {
         return Some(super::gpus::program(start));
     }

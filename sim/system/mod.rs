@@ -3,6 +3,7 @@
 pub(crate) mod client;
 mod exchanges;
 pub(crate) mod executable;
+mod feature_helper;
 mod fence;
 pub(crate) mod flurm;
 pub(crate) mod flurmdbd;
@@ -18,6 +19,7 @@ mod site_program;
 pub(crate) mod slurm_client;
 mod srun;
 
+pub(crate) use self::feature_helper::mode_of;
 pub(crate) use self::flurm::{CLUSTER, CONF, KEY, cluster_name};
 pub(crate) use self::flurmdbd::FLURMDBD;
 pub(crate) use self::gpus::{idle_job_name, measured_idle_time};

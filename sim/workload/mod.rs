@@ -247,6 +247,7 @@ kinds! {
     "use_triggers" => services::Scripted<services::UseTriggers>,
     "submit_filtered" => services::Scripted<services::SubmitFiltered>,
     "reboot_nodes" => services::Scripted<services::RebootNodes>,
+    "filter_nodes" => services::Scripted<services::FilterNodes>,
     "add_dynamic_node" => services::Scripted<services::AddDynamicNode>,
     "forward_messages" => services::Scripted<services::ForwardMessages>,
     "extreme_requests" => services::Scripted<services::ExtremeRequests>,

@@ -152,10 +152,12 @@ impl SimProc {
 /// Programs that are components, not scripts.
 fn is_component(program: &Path) -> bool {
     use crate::world::programs::{
-        GPU, LUA, MAIL_PROGRAM, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM, TRIGGER_PROGRAM,
+        FEATURE_HELPER, GPU, LUA, MAIL_PROGRAM, NODE_FENCE, NODE_POWER, NODE_REBOOT, SITE_PROGRAM,
+        TRIGGER_PROGRAM,
     };
     let components = [
         "flurmstepd",
+        FEATURE_HELPER,
         GPU,
         LUA,
         MAIL_PROGRAM,

@@ -9,6 +9,8 @@ pub(crate) const NODE_REBOOT: &str = "node_reboot";
 pub(crate) const TRIGGER_PROGRAM: &str = "trigger_program";
 /// `MailProg=/usr/sbin/mail_program`. A run is observed with the mail's type and the job's ID.
 pub(crate) const MAIL_PROGRAM: &str = "mail_program";
+/// A `Helper` of helpers.conf.
+pub(crate) const FEATURE_HELPER: &str = "feature_helper";
 /// The reader of NVML, for `AutoDetect=nvml`.
 pub(crate) const GPU: &str = "flurmgpu";
 /// The controller's Lua interpreter.

@@ -189,6 +189,11 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("ctld_ignores_disk_space", "job data is admitted whatever room the disks have"),
     ("raft_keeps_no_reserve", "a member stops as soon as its disk is full"),
     ("model_shares_closed_blocks", "--exclusive=topo has no effect"),
+    ("model_forgets_layer_charges", "jobs are not charged to the layers of hierarchical resources"),
+    (
+        "model_trusts_feature_changes",
+        "a node counts as having the features that it was to boot with",
+    ),
     ("model_counts_no_imex_channels", "a job starts although no IMEX channel is free"),
     ("model_snapshot_forgets_request_ages", "restored request keys are not indexed by age"),
     ("model_snapshot_forgets_holds", "a held job is not held any more after a restart"),

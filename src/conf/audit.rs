@@ -69,8 +69,12 @@ mod tests {
 
     #[test]
     fn each_option_has_its_own_effect() {
-        let found = verdicts("SchedulerParameters=BF_MAX_JOB_USER=5,bf_window=60,assoc_limit_stop");
-        assert_eq!(found, ["BF_MAX_JOB_USER yes", "bf_window unnecessary", "assoc_limit_stop no"]);
+        let found =
+            verdicts("SchedulerParameters=BF_MAX_JOB_USER=5,bf_window=60,bf_one_resv_per_job");
+        assert_eq!(
+            found,
+            ["BF_MAX_JOB_USER yes", "bf_window unnecessary", "bf_one_resv_per_job no"]
+        );
         assert_eq!(verdicts("SchedulerParameters=bf_interval=-1"), ["bf_interval yes"]);
         assert_eq!(verdicts("TopologyPlugin=tree"), ["tree yes"]);
         assert_eq!(verdicts("AuthInfo=/run/munge.2"), ["/run/munge.2 yes"]);

@@ -1,5 +1,6 @@
 //! Converts the parsed configuration files to the replicated [`Config`].
 
+use crate::node::power::seconds;
 use flurm_base::{BitSet, Span};
 use flurm_conf::value::exit_codes;
 use flurm_conf::{Conf, Limit as ConfLimit, Memory as ConfMemory, NodeState, Sharing};
@@ -32,10 +33,27 @@ pub fn cluster_config(conf: &Conf, slurm_uid: u32) -> Config {
     }
 }
 
-/// The replicated settings that [`cluster_config`] has no place for.
-pub fn setting_details(conf: &Conf) -> SettingDetails {
+/// The replicated settings that [`cluster_config`] has no place for, except those of helpers.conf and
+/// resources.yaml.
+pub fn setting_details(
+    conf: &Conf,
+    more: &flurm_conf::ConfDetails,
+    topologies: &flurm_conf::Topologies,
+) -> SettingDetails {
     let mut details = SettingDetails::default();
     details.has_epilog = !conf.paths.epilog.is_empty();
+    details.has_extra_constraints = conf.scheduler_parameters.has("extra_constraints");
+    let external = conf.nodes.iter().filter(|node| node.state == NodeState::External);
+    details.external_nodes = external.map(|node| NodeName::from(node.name.as_str())).collect();
+    let times = more.suspend_times.iter();
+    details.suspend_times =
+        times.map(|(node, time)| (NodeName::from(node.as_str()), seconds(*time))).collect();
+    for (at, named) in topologies.iter().enumerate() {
+        let names = [named.name.as_str()].into_iter().chain((at == 0).then_some(""));
+        details
+            .geometries
+            .extend(names.filter_map(|it| Some((it.into(), named.geometry.clone()?))));
+    }
     details
 }
 

@@ -29,6 +29,7 @@ pub fn scheduling_policy(conf: &Conf, cluster: &Cluster, now: Time) -> Policy {
     policy.preemption = victim_rules(conf);
     policy.evaluation_depth = EVALUATION_DEPTH;
     policy.packs_serial_at_end = options.has("pack_serial_at_end");
+    policy.stops_at_limits = options.has("assoc_limit_stop");
     policy.learns_run_times = options.has("bf_learned_times");
     policy.packs_by_end_time = options.has("pack_by_end_time");
     policy.await_completing(cluster, now, conf.times.complete_wait, nearby_only)

@@ -14,8 +14,9 @@ use std::sync::Arc;
 use flurm_base::sync::Mutex;
 use flurm_conf::associations::{self, Associations, Parsed};
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, FlurmDetails,
-    GresConf, JobContainerConf, Loader, MpiConf, OciConf, Topologies,
+    BurstConf, CgroupConf, Conf, ConfDetails, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf,
+    FlurmDetails, GresConf, HelpersConf, JobContainerConf, Loader, MpiConf, OciConf, ResourcesConf,
+    Topologies,
 };
 use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
@@ -25,13 +26,15 @@ const READS_MAX: usize = 2 * flurm_conf::FILES_MAX;
 /// Cache capacity per file type.
 const CACHED_MAX: usize = 4;
 
-static CONFS: ParseCache<Conf> = ParseCache::new();
+static CONFS: ParseCache<ConfFile> = ParseCache::new();
 static ASSOCIATIONS: ParseCache<Parsed> = ParseCache::new();
 static FLURM_CONFS: ParseCache<FlurmFile> = ParseCache::new();
 static DBD_CONFS: ParseCache<DbdConf> = ParseCache::new();
 static GRES_CONFS: ParseCache<GresConf> = ParseCache::new();
 static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
 static BURST_CONFS: ParseCache<BurstConf> = ParseCache::new();
+static HELPERS_CONFS: ParseCache<HelpersConf> = ParseCache::new();
+static RESOURCES_CONFS: ParseCache<ResourcesConf> = ParseCache::new();
 static MPI_CONFS: ParseCache<MpiConf> = ParseCache::new();
 static OCI_CONFS: ParseCache<OciConf> = ParseCache::new();
 static TOPOLOGIES: ParseCache<Topologies> = ParseCache::new();
@@ -48,6 +51,9 @@ pub(crate) enum ConfError {
 }
 
 flurm_base::into_string!(ConfError);
+
+/// The settings of slurm.conf.
+type ConfFile = (Arc<Conf>, Arc<ConfDetails>);
 
 /// The settings of flurm.conf.
 type FlurmFile = (Arc<FlurmConf>, Arc<FlurmDetails>);
@@ -110,9 +116,52 @@ impl<T> ParseCache<T> {
 
 /// Reads slurm.conf at `path`.
 pub(crate) async fn read_conf<E: Env>(env: &E, path: &Path) -> Result<Arc<Conf>, ConfError> {
-    let conf = read(env, path, None, &CONFS, flurm_conf::parse).await?;
-    warn(&conf.warnings);
-    Ok(conf)
+    Ok(read_conf_with_details(env, path).await?.0)
+}
+
+/// Like [`read_conf`], with the settings that [`Conf`] has no field for.
+pub(crate) async fn read_conf_with_details<E: Env>(
+    env: &E,
+    path: &Path,
+) -> Result<ConfFile, ConfError> {
+    let parse = |load: Loader<'_>, root: &str| {
+        let (conf, details) = flurm_conf::parse_with_details(load, root)?;
+        Ok((Arc::new(conf), Arc::new(details)))
+    };
+    let file = read(env, path, None, &CONFS, parse).await?;
+    warn(&file.0.warnings);
+    Ok(ConfFile::clone(&file))
+}
+
+/// Reads helpers.conf beside slurm.conf, if `NodeFeaturesPlugins` uses it.
+pub(crate) async fn read_helpers_conf<E: Env>(
+    env: &E,
+    conf_path: &Path,
+    conf: &Conf,
+) -> Result<Option<Arc<HelpersConf>>, ConfError> {
+    if !HelpersConf::is_used(conf) {
+        return Ok(None);
+    }
+    let path = conf_path.with_file_name("helpers.conf");
+    let helpers = read(env, &path, None, &HELPERS_CONFS, HelpersConf::parse).await?;
+    warn(&helpers.warnings);
+    Ok(Some(helpers))
+}
+
+/// Reads resources.yaml beside slurm.conf, where there is one.
+pub(crate) async fn read_resources<E: Env>(
+    env: &E,
+    conf_path: &Path,
+    conf: &Arc<Conf>,
+) -> Result<Arc<ResourcesConf>, ConfError> {
+    let path = conf_path.with_file_name("resources.yaml");
+    if !exists(env, &path).await? {
+        return Ok(Arc::default());
+    }
+    let parse = |load: Loader<'_>, root: &str| ResourcesConf::parse(load, root, conf);
+    let resources = read(env, &path, Some(conf), &RESOURCES_CONFS, parse).await?;
+    warn(&resources.warnings);
+    Ok(resources)
 }
 
 /// Reads the keys of slurm.conf that name the daemons and the authentication.

@@ -30,8 +30,8 @@ use crate::auth::keyring::read_key_file;
 use crate::auth::settings::{AuthSettings, JwtFiles, Kind, ProcessIdentity, Role};
 use crate::conf_files::ConfError;
 use crate::conf_files::{
-    read_associations, read_burst_conf, read_cgroup_conf, read_conf, read_dbd_conf,
-    read_flurm_conf, read_topologies,
+    self, read_associations, read_burst_conf, read_cgroup_conf, read_dbd_conf, read_flurm_conf,
+    read_topologies,
 };
 use crate::configless;
 use crate::lookup::hosts::Families;
@@ -80,6 +80,10 @@ pub(crate) struct Files {
     pub(crate) dbd: Arc<DbdConf>,
     /// Read on controllers only.
     pub(crate) topologies: Arc<Topologies>,
+    /// With `NodeFeaturesPlugins=node_features/helpers`.
+    pub(crate) helpers: Option<Arc<flurm_conf::HelpersConf>>,
+    /// Built on controllers only.
+    pub(crate) setting_details: Arc<flurm_model::SettingDetails>,
     /// Read on controllers with burst buffers only.
     burst: Arc<BurstConf>,
     /// The keys of `SlurmctldHttpAuthParameters`; read on controllers whose metrics need a token.
@@ -94,7 +98,7 @@ impl Files {
         role: Role,
         resolver: &Resolver<E>,
     ) -> Result<Self, SetupError> {
-        let mut conf = read_conf(env, conf_path).await?;
+        let (mut conf, more) = conf_files::read_conf_with_details(env, conf_path).await?;
         if role == Role::Node {
             configless::locate_scripts(&mut conf, conf_path);
         }
@@ -122,6 +126,14 @@ impl Files {
             true => read_burst_conf(env, conf_path).await?,
             false => Arc::default(),
         };
+        let helpers = conf_files::read_helpers_conf(env, conf_path, &conf).await?;
+        let mut setting_details = flurm_model::SettingDetails::default();
+        if role == Role::Controller {
+            let resources = conf_files::read_resources(env, conf_path, &conf).await?;
+            setting_details = flurm_ctld::setting_details(&conf, &more, &topologies);
+            setting_details.helpers = helpers.as_ref().map(|it| it.rules.clone());
+            setting_details.resources.clone_from(&resources.resources);
+        }
         let metrics_keys = match role {
             Role::Controller => read_metrics_keys(env, &conf, &flurm).await?,
             Role::Node => None,
@@ -141,6 +153,8 @@ impl Files {
             cgroup,
             dbd,
             topologies,
+            helpers,
+            setting_details: Arc::new(setting_details),
             burst,
             metrics_keys,
         })

@@ -81,7 +81,7 @@ pub(crate) async fn run_while<E: Env>(
     site: SiteProgram,
     wanted: impl Fn() -> bool + Send + Sync,
 ) -> Result<(), ProgramError> {
-    run_with(env, site, Output::Null, wanted).await
+    run_with(env, site, Kept::Nothing, wanted).await.map(drop)
 }
 
 /// Like [`run`], and logs the output if the program fails.
@@ -89,18 +89,33 @@ pub(crate) async fn run_while<E: Env>(
 /// # Errors
 /// It cannot be started, fails or times out.
 pub(crate) async fn run_logged<E: Env>(env: &E, site: SiteProgram) -> Result<(), ProgramError> {
-    run_with(env, site, Output::Pipe, || true).await
+    run_with(env, site, Kept::ForLog, || true).await.map(drop)
+}
+
+/// Runs a program and returns its standard output, or the end of that.
+pub(crate) async fn output<E: Env>(env: &E, site: SiteProgram) -> Result<String, ProgramError> {
+    run_with(env, site, Kept::Output, || true).await
+}
+
+/// What is read of a program's output.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kept {
+    Nothing,
+    /// Both streams, which are logged if it fails.
+    ForLog,
+    /// Its standard output.
+    Output,
 }
 
 async fn run_with<E: Env>(
     env: &E,
     site: SiteProgram,
-    stdout: Output,
+    kept: Kept,
     wanted: impl Fn() -> bool + Send + Sync,
-) -> Result<(), ProgramError> {
+) -> Result<String, ProgramError> {
     tracing::debug!(target: SITE_PROGRAM, "running {}", site.command);
     let mut argv: Vec<String> = site.command.split_whitespace().map(str::to_owned).collect();
-    let Some(program) = argv.first().cloned() else { return Ok(()) };
+    let Some(program) = argv.first().cloned() else { return Ok(String::new()) };
     argv.extend(site.arguments);
     let proc = env.proc();
     let failed = |source| ProgramError::Container { program: program.clone(), source };
@@ -110,20 +125,25 @@ async fn run_with<E: Env>(
         environment,
         container: Some(name),
         work_dir: proc.work_dir(),
-        stdout: stdout.clone(),
-        stderr: Output::SameAsStdout,
+        stdout: if kept == Kept::Nothing { Output::Null } else { Output::Pipe },
+        stderr: if kept == Kept::Output { Output::Inherit } else { Output::SameAsStdout },
         ..Spawn::new(&program, argv)
     };
     let outcome = match proc.spawn(spawn).await {
         Err(error) => Err(ProgramError::Spawn { program: program.clone(), source: error }),
         Ok(mut child) => {
-            let output = (stdout == Output::Pipe)
+            let output = (kept != Kept::Nothing)
                 .then(|| Captured::start::<E>(&mut child, Standard::Output, LOGGED_BYTES_MAX));
             let waited = waited::<E>(child, &container, site.limit, wanted).await;
-            if let Some(output) = output.filter(|_| waited.is_err()) {
-                output.log::<E>(&program).await;
+            let mut text = String::new();
+            match output {
+                Some(output) if waited.is_err() => output.log::<E>(&program).await,
+                Some(output) if kept == Kept::Output => text = output.text::<E>().await,
+                Some(_) | None => {}
             }
-            waited.map_err(|source| ProgramError::Wait { program: program.clone(), source })
+            waited
+                .map(|()| text)
+                .map_err(|source| ProgramError::Wait { program: program.clone(), source })
         }
     };
     if let Err(error) = container.remove().await {

@@ -106,8 +106,12 @@ pub use job::{
     NodeAllocationState, SignalRequest,
 };
 pub use names::{NodeName, PartitionName};
+pub use node::changeable::ReportedFeatures;
+pub use node::details::NodeSettings;
 pub use node::fabric::{Fabric, Fabrics};
 pub use node::fence::{FenceKind, NodeLoss};
+pub use node::filters::NodeFilters;
+pub use node::groups::{NodeGroup, NodeGroups};
 pub use node::lifecycle::NOT_RESPONDING;
 pub use node::power::exceptions::ExceptionChange;
 pub use node::power::{NodePower, PowerProgram, PowerRules, PowerStep, next_states};
@@ -137,12 +141,14 @@ pub use reservation::lifecycle::{KeptLicenses, licenses_kept_from};
 pub use reservation::{NodeBounds, Reservation, bounds as node_bounds, reservation_flags};
 pub use resources::constraint::{Constraint, Features};
 pub use resources::cores::CoreMap;
+pub use resources::extra::{EXTRA_TERMS_MAX, ExtraConstraint, NodeExtra};
 pub use resources::gres::{
     GresDevice, GresFault, GresFound, GresGrant, GresHeld, GresPart, GresRequest, GresUse,
     GresUses, found_counts, held_of, is_shared_gres, list_found,
 };
 pub use resources::gres_flags::mark_explicit;
 pub use resources::gres_select::{Chosen, Cores, Layout, NodeRoom};
+pub use resources::license::hierarchical::{LayerLimits, Layers};
 pub use resources::license::{License, choose as choose_licenses};
 pub use resources::mcs::{McsLabels, McsRules, McsSelect};
 pub use resources::oversubscription::Overlap;

@@ -187,6 +187,19 @@ impl Net for Network {
         }
     }
 
+    fn keep_alive(
+        stream: &Stream,
+        time: std::time::Duration,
+        interval: Option<std::time::Duration>,
+        probes: Option<u32>,
+    ) -> io::Result<()> {
+        use rustix::net::sockopt;
+        sockopt::set_socket_keepalive(stream.fd(), true)?;
+        sockopt::set_tcp_keepidle(stream.fd(), time)?;
+        interval.map_or(Ok(()), |it| sockopt::set_tcp_keepintvl(stream.fd(), it))?;
+        Ok(probes.map_or(Ok(()), |it| sockopt::set_tcp_keepcnt(stream.fd(), it))?)
+    }
+
     fn hung_up(stream: &Stream) -> bool {
         let flags = RecvFlags::PEEK | RecvFlags::DONTWAIT;
         loop {

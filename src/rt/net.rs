@@ -4,6 +4,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
@@ -108,6 +109,16 @@ pub trait Net: Send + Sync + 'static {
     /// Acknowledges received data at once (`TCP_QUICKACK`). A peer without `TCP_NODELAY` that writes
     /// a message in parts otherwise waits 40 ms for a delayed acknowledgement.
     fn acknowledge(_stream: &Self::Stream) {}
+    /// Sends TCP keepalive probes once the connection has been idle for `time`. The interval and
+    /// the number of the probes default to the system's.
+    fn keep_alive(
+        _stream: &Self::Stream,
+        _time: Duration,
+        _interval: Option<Duration>,
+        _probes: Option<u32>,
+    ) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A listening socket.

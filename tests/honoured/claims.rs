@@ -16,7 +16,7 @@ const ENUMERATED: &[(&str, &str)] = &[
     ),
     ("MCSParameters", "enforced noselect privatedata select"),
     ("MCSPlugin", "mcs/account mcs/group mcs/label mcs/user"),
-    ("NodeName.State", "CLOUD DOWN DRAIN FAIL FUTURE"),
+    ("NodeName.State", "CLOUD DOWN DRAIN EXTERNAL FAIL FUTURE"),
     ("PartitionName.OverSubscribe", "EXCLUSIVE FORCE YES"),
     ("PartitionName.State", "DOWN DRAIN INACTIVE"),
     ("PreemptType", "preempt/partition_prio preempt/qos"),

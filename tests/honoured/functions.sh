@@ -57,6 +57,17 @@ silent_controller() {
 socket.create_server(("127.0.0.1", int(sys.argv[1]))).accept()[0].makefile("rb").read()' "$(value SlurmctldPort)"
 }
 
+# Prints TCP_KEEPIDLE, TCP_KEEPINTVL and TCP_KEEPCNT of a daemon's sockets that have SO_KEEPALIVE.
+keepalive() {
+    /usr/bin/python3 -c 'import ctypes, os, socket, sys
+process = os.pidfd_open(int(sys.argv[1]))
+for number in sys.argv[2:]:
+    own = socket.socket(fileno=ctypes.CDLL(None).syscall(438, process, int(number), 0))  # pidfd_getfd
+    if own.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE):
+        print(*(own.getsockopt(socket.IPPROTO_TCP, option) for option in (4, 5, 6)), sep="/")' \
+        "$(pid "$1")" "$(ss -Htnp dport = ":$(value AccountingStoragePort)" | grep -o "pid=$(pid "$1"),fd=[0-9]*" | cut -d = -f 3)"
+}
+
 # Prints the number of segments that the busiest connection has sent.
 segments() { ss -Htni | grep -o 'data_segs_out:[0-9]*' | cut -d : -f 2 | sort -n | tail -n 1; }
 

@@ -58,26 +58,30 @@ impl Script for RebootNodes {
         Ok(())
     }
 
-    /// No job runs on a node when its `RebootProgram` starts.
     fn check(&self, history: &History) -> Result<(), String> {
-        let mut live = BTreeMap::new();
-        for (_, effect) in history.effects() {
-            match effect {
-                Effect::Started(process) => {
-                    live.insert((history.machine_name(process.machine), process.pid), process.job);
-                }
-                Effect::Gone(process, _) => {
-                    live.remove(&(history.machine_name(process.machine), process.pid));
-                }
-                Effect::Observed { who, what, .. } if what == NODE_REBOOT => {
-                    let job = live.iter().find_map(|((node, _), job)| job.filter(|_| node == who));
-                    require(job.is_none(), || format!("{who} reboots while it runs job {job:?}"))?;
-                }
-                _ => {}
-            }
-        }
-        Ok(())
+        check_nodes_are_idle(history)
     }
+}
+
+/// No job runs on a node when its `RebootProgram` starts.
+pub(super) fn check_nodes_are_idle(history: &History) -> Result<(), String> {
+    let mut live = BTreeMap::new();
+    for (_, effect) in history.effects() {
+        match effect {
+            Effect::Started(process) => {
+                live.insert((history.machine_name(process.machine), process.pid), process.job);
+            }
+            Effect::Gone(process, _) => {
+                live.remove(&(history.machine_name(process.machine), process.pid));
+            }
+            Effect::Observed { who, what, .. } if what == NODE_REBOOT => {
+                let job = live.iter().find_map(|((node, _), job)| job.filter(|_| node == who));
+                require(job.is_none(), || format!("{who} reboots while it runs job {job:?}"))?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 async fn is_up(client: &mut Client, name: &str) -> bool {

@@ -250,7 +250,7 @@ fn the_check_tells_honoured_unnecessary_and_unenforced_settings_apart() {
     let site = Site::new(
         "effects",
         21_491,
-        "SchedulerParameters=bf_max_job_user=5,bf_continue,assoc_limit_stop",
+        "SchedulerParameters=bf_max_job_user=5,bf_continue,bf_one_resv_per_job",
     );
     std::fs::write(site.0.join("acct_gather.conf"), b"# f\xfcr\nProfileHDF5Dir=/x\n").unwrap();
     std::fs::write(site.0.join("cgroup.conf"), b"# f\xfcr\nConstrainCores=yes\n").unwrap();
@@ -259,7 +259,7 @@ fn the_check_tells_honoured_unnecessary_and_unenforced_settings_apart() {
     for expected in [
         "slurm.conf:15:21: note: SchedulerParameters: `bf_max_job_user` is honoured",
         "slurm.conf:15:21: note: SchedulerParameters: `bf_continue` is unnecessary here: ",
-        "slurm.conf:15:21: warning: SchedulerParameters: `assoc_limit_stop` is not enforced",
+        "slurm.conf:15:21: warning: SchedulerParameters: `bf_one_resv_per_job` is not enforced",
         "acct_gather.conf:2:1: warning: ProfileHDF5Dir: is not enforced",
         "cgroup.conf: warning: ConstrainCores: is not enforced without TaskPlugin=task/cgroup",
         " honoured, 1 unnecessary here, 3 not enforced\nslurm.conf: 0 errors, 3 warnings",

@@ -6,11 +6,14 @@ pub(crate) mod burst_buffer;
 pub(crate) mod cgroup;
 pub(crate) mod flurm;
 pub(crate) mod flurm_details;
+pub(crate) mod geometry;
 pub(crate) mod gres;
 pub(crate) mod job_container;
 pub(crate) mod mpi;
+pub(crate) mod node_features;
 pub(crate) mod oci;
 pub(crate) mod plugstack;
+pub(crate) mod resources;
 pub(crate) mod slurmdbd;
 pub(crate) mod slurmdbd_keys;
 #[cfg(test)]

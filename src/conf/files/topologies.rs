@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use flurm_base::hostlist;
 
-use crate::Conf;
 use crate::diagnostic::{Diagnostic, Place, Report};
 use crate::files::topology::{self, TopologyConf};
 use crate::files::topology_yaml;
 use crate::syntax::source::Loader;
+use crate::{Conf, Geometry};
 
 /// The plugin of a topology.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,9 +20,9 @@ pub enum TopologyKind {
     Tree,
     /// Blocks of nodes.
     Block,
-    /// Rings; not enforced.
+    /// Rings.
     Ring,
-    /// Three-dimensional tori; not enforced.
+    /// Three-dimensional tori.
     Torus,
 }
 
@@ -48,6 +48,8 @@ pub struct NamedTopology {
     pub kind: TopologyKind,
     /// Its switches or blocks.
     pub conf: TopologyConf,
+    /// Its rings or tori.
+    pub geometry: Option<Geometry>,
     pub(crate) place: Place,
 }
 
@@ -67,6 +69,7 @@ impl Default for Topologies {
             name: Self::DEFAULT_NAME.to_owned(),
             kind: TopologyKind::Flat,
             conf: TopologyConf::default(),
+            geometry: None,
             place: Place::default(),
         };
         Self { all: vec![flat], warnings: Vec::new() }
@@ -80,7 +83,7 @@ impl Topologies {
     /// The topology of a cluster that has no topology.yaml and needs no topology.conf.
     pub fn without_file(conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
         let path = conf.files.first().map_or("slurm.conf", String::as_str);
-        Self::single(TopologyConf::default(), path, conf, Report::default())
+        Self::single(Default::default(), path, conf, Report::default())
     }
 
     /// Reads topology.conf at `path`.
@@ -88,8 +91,9 @@ impl Topologies {
         let mut report = Report::default();
         let read = topology::read(load, path, &mut report);
         let (wanted, key) = match TopologyKind::of(conf) {
-            TopologyKind::Block => (read.block_size > 0, "BlockName"),
-            _ => (read.block_size == 0 && !read.switches.is_empty(), "SwitchName"),
+            TopologyKind::Block => (read.0.block_size > 0, "BlockName"),
+            TopologyKind::Ring => (read.1.is_some(), "RingName"),
+            _ => (read.0.block_size == 0 && !read.0.switches.is_empty(), "SwitchName"),
         };
         if !wanted && !report.has_errors() {
             let text = format!("no line sets it, as {} requires", conf.text("TopologyPlugin"));
@@ -102,11 +106,6 @@ impl Topologies {
     pub fn parse_yaml(load: Loader<'_>, path: &str, conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
         let all = topology_yaml::read(load, path, &mut report);
-        if let Some(first) = all.first().filter(|first| !first.is_enforced()) {
-            let text =
-                format!("`{}` is not enforced: jobs are placed as in a flat one", first.name);
-            report.warning(&first.place, "topology", text);
-        }
         Self::checked(all, conf, report)
     }
 
@@ -126,14 +125,14 @@ impl Topologies {
     }
 
     fn single(
-        read: TopologyConf,
+        (read, geometry): (TopologyConf, Option<Geometry>),
         path: &str,
         conf: &Conf,
         report: Report,
     ) -> Result<Self, Vec<Diagnostic>> {
         let (name, kind) = (Self::DEFAULT_NAME.to_owned(), TopologyKind::of(conf));
         let place = Place { file: path.to_owned(), ..Place::default() };
-        Self::checked(vec![NamedTopology { name, kind, conf: read, place }], conf, report)
+        Self::checked(vec![NamedTopology { name, kind, conf: read, geometry, place }], conf, report)
     }
 
     /// Compares the topologies with the nodes and partitions of slurm.conf.
@@ -163,12 +162,13 @@ impl Topologies {
 impl NamedTopology {
     /// Whether FLURM can place jobs by it.
     pub fn is_enforced(&self) -> bool {
-        !matches!(self.kind, TopologyKind::Ring | TopologyKind::Torus)
+        self.geometry.is_some() || !matches!(self.kind, TopologyKind::Ring | TopologyKind::Torus)
     }
 
     fn check_nodes(&self, conf: &Conf, report: &mut Report) {
         let listed = self.conf.switches.iter().flat_map(|switch| &switch.nodes);
-        let listed: BTreeSet<&String> = listed.collect();
+        let grouped = self.geometry.iter().flat_map(Geometry::units).flat_map(|(_, nodes)| nodes);
+        let listed: BTreeSet<&str> = listed.map(String::as_str).chain(grouped).collect();
         // A node is not missed if its partitions all have other topologies.
         let (own, others): (Vec<_>, Vec<_>) = (conf.partitions.iter())
             .partition(|it| it.topology.as_ref().is_none_or(|name| *name == self.name));
@@ -177,11 +177,11 @@ impl NamedTopology {
         for node in own.iter().flat_map(|it| it.nodes.iter()) {
             elsewhere.remove(&node);
         }
-        let outside = conf.nodes.iter().filter(|node| !listed.contains(&node.name));
+        let outside = conf.nodes.iter().filter(|node| !listed.contains(&*node.name));
         let outside = outside.filter(|node| !elsewhere.contains(&node.name));
         let outside = outside.filter(|node| node.topology.is_none()).map(|node| node.name.as_str());
         let outside = hostlist::compress(outside);
-        if !outside.is_empty() && !self.conf.switches.is_empty() {
+        if !outside.is_empty() && (!self.conf.switches.is_empty() || self.geometry.is_some()) {
             let text = format!("{} does not connect {outside}: no job can span them", self.name);
             report.warning(&self.place, "topology", text);
         }

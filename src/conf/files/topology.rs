@@ -47,21 +47,31 @@ impl TopologyConf {
     /// All diagnostics, if any is an error, such as an unknown child or a cycle.
     pub fn parse(load: Loader<'_>, path: &str) -> Result<Self, Vec<Diagnostic>> {
         let mut report = Report::default();
-        let conf = read(load, path, &mut report);
+        let (conf, _) = read(load, path, &mut report);
         Ok(Self { warnings: report.into_result()?, ..conf })
     }
 }
 
-/// Reads topology.conf, leaving the diagnostics in `report`.
-pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> TopologyConf {
+/// Reads topology.conf and its rings, leaving the diagnostics in `report`.
+pub(crate) fn read(
+    load: Loader<'_>,
+    path: &str,
+    report: &mut Report,
+) -> (TopologyConf, Option<crate::Geometry>) {
     let source = source::read(table::TOPOLOGY, load, path, report);
-    let [switches, blocks] = ["SwitchName", "BlockName"].map(|key| {
+    let [switches, blocks, rings] = ["SwitchName", "BlockName", "RingName"].map(|key| {
         let records = source.records.iter().filter(|record| record.key == key);
         records.map(|record| declared(record, report)).collect::<Vec<Declared>>()
     });
+    if !rings.is_empty() {
+        if let Some(other) = switches.first().or(blocks.first()) {
+            report.error(&other.place, None, "cannot be combined with RingName");
+        }
+        return (TopologyConf::default(), Some(super::geometry::rings(rings, "RingName", report)));
+    }
     if blocks.is_empty() {
         let switches = switches::tree(&switches, "SwitchName", report);
-        return TopologyConf { switches, ..TopologyConf::default() };
+        return (TopologyConf { switches, ..TopologyConf::default() }, None);
     }
     if let Some(switch) = switches.first() {
         report.error(&switch.place, Some("SwitchName"), "cannot be combined with BlockName");
@@ -70,10 +80,10 @@ pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> Topolog
     let sizes = sizes.map(|written| (written.value.text.clone(), &written.place));
     let (switches, block_size) =
         blocks::blocks(&blocks, sizes, ["BlockName", "BlockSizes"], report);
-    TopologyConf { switches, block_size, ..TopologyConf::default() }
+    (TopologyConf { switches, block_size, ..TopologyConf::default() }, None)
 }
 
-/// Parses a `SwitchName` or `BlockName` line. One without nodes is for nodes that join later.
+/// Parses a `SwitchName`, `BlockName` or `RingName` line. One without nodes is for nodes that join later.
 fn declared(record: &Record, report: &mut Report) -> Declared {
     let none = BTreeMap::new();
     let fields = Fields::new(record, &none);

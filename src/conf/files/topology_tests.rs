@@ -62,7 +62,7 @@ fn what_is_not_enforced_is_reported() {
     );
     let ring = "- topology: r\n  ring:\n    rings: [{ring: a, nodes: n1}]\n  colour: red";
     let found = warnings(ring, "");
-    assert!(found[0].starts_with("is ignored") && found[1].starts_with("`r` is not enforced"));
+    assert!(matches!(&found[..], [only] if only.starts_with("is ignored")), "{found:?}");
 }
 
 #[test]

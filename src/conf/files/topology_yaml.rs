@@ -1,19 +1,16 @@
 //! topology.yaml: named topologies, of which one is the cluster's default (topology.yaml(5)).
 
-use std::collections::BTreeMap;
-
 use crate::diagnostic::{Place, Report};
 use crate::files::blocks;
+use crate::files::geometry::{self, Geometry};
 use crate::files::switches::{self, Declared};
 use crate::files::topologies::{NamedTopology, TopologyKind};
 use crate::files::topology::{SwitchConf, TopologyConf, hosts};
 use crate::syntax::source::Loader;
 use crate::syntax::value;
-use crate::syntax::yaml::{self, Node, Yaml};
+use crate::syntax::yaml::{self, Entries, Node, Yaml, name};
 
 const KEYS: [&str; 7] = ["topology", "cluster_default", "block", "flat", "ring", "torus3d", "tree"];
-
-type Entries<'n> = BTreeMap<&'static str, &'n Node>;
 
 /// Returns the topologies of the file, the default first.
 pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> Vec<NamedTopology> {
@@ -27,8 +24,9 @@ pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> Vec<Nam
             report.error(&item.place, Some("topology"), format!("{name} is defined twice"));
         }
         let is_default = flag(&entries, "cluster_default", report);
-        let (kind, conf) = body(&entries, &item.place, report);
-        all.push((is_default, NamedTopology { name, kind, conf, place: item.place.clone() }));
+        let (kind, conf, geometry) = body(&entries, &item.place, report);
+        let place = item.place.clone();
+        all.push((is_default, NamedTopology { name, kind, conf, geometry, place }));
     }
     if items.is_empty() && matches!(root.value, Yaml::Null | Yaml::List(_)) {
         report.error(&root.place, None, "defines no topology; remove the file if none is wanted");
@@ -37,7 +35,11 @@ pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> Vec<Nam
     all.into_iter().map(|(_, topology)| topology).collect()
 }
 
-fn body(entries: &Entries<'_>, place: &Place, report: &mut Report) -> (TopologyKind, TopologyConf) {
+fn body(
+    entries: &Entries<'_>,
+    place: &Place,
+    report: &mut Report,
+) -> (TopologyKind, TopologyConf, Option<Geometry>) {
     let is_flat = match entries.get("flat") {
         Some(options) if matches!(options.value, Yaml::Map(_)) => {
             if flag(&options.entries(&["alpha_step_rank"], report), "alpha_step_rank", report) {
@@ -53,15 +55,21 @@ fn body(entries: &Entries<'_>, place: &Place, report: &mut Report) -> (TopologyK
         ["tree", "block", "ring", "torus3d"].map(|key| entries.get(key).filter(is_set));
     let none = TopologyConf::default();
     match (is_flat, tree, block, ring, torus) {
-        (true, None, None, None, None) => (TopologyKind::Flat, none),
-        (false, Some(tree), None, None, None) => (TopologyKind::Tree, tree_of(tree, report)),
-        (false, None, Some(block), None, None) => (TopologyKind::Block, blocks_of(block, report)),
-        (false, None, None, Some(_), None) => (TopologyKind::Ring, none),
-        (false, None, None, None, Some(_)) => (TopologyKind::Torus, none),
+        (true, None, None, None, None) => (TopologyKind::Flat, none, None),
+        (false, Some(tree), None, None, None) => (TopologyKind::Tree, tree_of(tree, report), None),
+        (false, None, Some(block), None, None) => {
+            (TopologyKind::Block, blocks_of(block, report), None)
+        }
+        (false, None, None, Some(ring), None) => {
+            (TopologyKind::Ring, none, Some(rings_of(ring, report)))
+        }
+        (false, None, None, None, Some(torus)) => {
+            (TopologyKind::Torus, none, Some(geometry::tori(torus, report)))
+        }
         _ => {
             let text = "needs exactly one of block, flat, ring, torus3d and tree";
             report.error(place, Some("topology"), text);
-            (TopologyKind::Flat, none)
+            (TopologyKind::Flat, none, None)
         }
     }
 }
@@ -71,6 +79,11 @@ fn tree_of(tree: &Node, report: &mut Report) -> TopologyConf {
     let declared = units(tree, &entries, "switches", &["switch", "nodes", "children"], report);
     let switches = switches::tree(&declared, "switch", report);
     TopologyConf { switches, ..TopologyConf::default() }
+}
+
+fn rings_of(ring: &Node, report: &mut Report) -> Geometry {
+    let entries = ring.entries(&["rings"], report);
+    geometry::rings(units(ring, &entries, "rings", &["ring", "nodes"], report), "ring", report)
 }
 
 fn blocks_of(block: &Node, report: &mut Report) -> TopologyConf {
@@ -86,7 +99,7 @@ fn blocks_of(block: &Node, report: &mut Report) -> TopologyConf {
     TopologyConf { switches, block_size, ..TopologyConf::default() }
 }
 
-/// Reads the switches or blocks in `list`. The first of their `keys` is the name.
+/// Reads the switches, blocks or rings in `list`. The first of their `keys` is the name.
 fn units(
     owner: &Node,
     entries: &Entries<'_>,
@@ -94,10 +107,7 @@ fn units(
     keys: &[&'static str],
     report: &mut Report,
 ) -> Vec<Declared> {
-    let items = entries.get(list).map(|node| node.items(list, report)).unwrap_or_default();
-    if items.is_empty() {
-        report.error(&owner.place, Some(list), "must list at least one");
-    }
+    let items = yaml::required_items(owner, entries, list, report);
     let unit = |item: &Node| {
         let entries = item.entries(keys, report);
         let name = name(&entries, keys[0], &item.place, report)?;
@@ -117,14 +127,6 @@ fn units(
         Some(Declared { conf, children, place: item.place.clone() })
     };
     items.iter().filter_map(unit).collect()
-}
-
-fn name(entries: &Entries<'_>, key: &str, place: &Place, report: &mut Report) -> Option<String> {
-    let name = entries.get(key).and_then(|node| node.text()).filter(|name| !name.is_empty());
-    if name.is_none() {
-        report.error(place, Some(key), "must be set to a name");
-    }
-    name.map(str::to_owned)
 }
 
 fn flag(entries: &Entries<'_>, key: &str, report: &mut Report) -> bool {

@@ -1,6 +1,6 @@
 //! The key table of each file that has the syntax of slurm.conf.
 
-use crate::files::{job_container, slurmdbd_keys};
+use crate::files::{job_container, node_features, slurmdbd_keys};
 use crate::keys::key::Key;
 use crate::keys::table;
 
@@ -24,6 +24,7 @@ impl KeyFile {
         Self { name: "cgroup.conf", keys: table::CGROUP, is_flat: false },
         Self { name: "flurm.conf", keys: table::FLURM, is_flat: false },
         Self { name: "gres.conf", keys: table::GRES, is_flat: true },
+        Self { name: "helpers.conf", keys: node_features::KEYS, is_flat: true },
         Self { name: "job_container.conf", keys: &job_container::LINES, is_flat: true },
         Self { name: "mpi.conf", keys: table::MPI, is_flat: false },
         Self { name: "oci.conf", keys: table::OCI, is_flat: false },

@@ -113,6 +113,9 @@ pub(super) const COMMUNICATION: &[&str] = &[
     "disable_http",
     "DisableIPv4",
     "EnableIPv6",
+    "keepaliveinterval",
+    "keepaliveprobes",
+    "keepalivetime",
     "NoCtldInAddrAny",
     "NoInAddrAny",
 ];

@@ -131,7 +131,7 @@ pub const GLOBAL: &[Key] = &[
     key("JobFileAppend", U16).default("0").honoured(),
     key("JobRequeue", U16).default("1").honoured(),
     key("JobSubmitPlugins", Text).honoured(),
-    key("KeepAliveTime", U32),
+    key("KeepAliveTime", U32).honoured(),
     key("KillOnBadExit", U16).default("0").by_clients(),
     key("KillWait", U16).default("30").honoured(),
     key("LaunchParameters", Text).partly(supported::LAUNCH_PARAMETERS),
@@ -170,7 +170,7 @@ pub const GLOBAL: &[Key] = &[
     ]),
     key("MpiParams", Text).partly(&["disable_slurm_hydra_bootstrap", "ports"]),
     key("NamespaceType", Text).since(V25_11).partly(NAMESPACES),
-    key("NodeFeaturesPlugins", Text),
+    key("NodeFeaturesPlugins", Text).partly(&["node_features/helpers"]),
     key("OverTimeLimit", U16).default("0").honoured(),
     key("PlugStackConfig", Text).honoured(),
     key("PluginDir", Text).default("/usr/lib/slurm").honoured(),
@@ -234,6 +234,7 @@ pub const GLOBAL: &[Key] = &[
     key("SbcastParameters", Text).renamed("BcastParameters"),
     key("SchedulerAuth", Text).until(V23_11).defunct(REMOVED),
     key("SchedulerParameters", Text).partly(&[
+        "assoc_limit_stop",
         "bf_busy_nodes",
         "bf_interval",
         "bf_learned_times",
@@ -248,6 +249,7 @@ pub const GLOBAL: &[Key] = &[
         "bf_min_age_reserve",
         "bf_min_prio_reserve",
         "enable_user_top",
+        "extra_constraints",
         "ignore_prefer_validation",
         "jobs_per_user_per_hour",
         "kill_invalid_depend",
@@ -368,6 +370,7 @@ pub const GLOBAL: &[Key] = &[
         "topology/flat",
         "topology/tree",
         "topology/block",
+        "topology/ring",
         "topology/none",
         "topology/default",
     ]),
@@ -416,7 +419,7 @@ pub const NODE: &[Key] = &[
     key("Sockets", U16).default("1").honoured(),
     key("SocketsPerBoard", U16).honoured(),
     key("State", Text).default("UNKNOWN").honoured(),
-    key("SuspendTime", Text).since(V26_05),
+    key("SuspendTime", Text).since(V26_05).honoured(),
     key("TRESWeights", Text),
     key("ThreadsPerCore", U16).default("1").honoured(),
     key("TmpDisk", U32).default("0").honoured(),
@@ -530,10 +533,11 @@ pub const GRES_LINE: &[Key] = &[
 pub const TOPOLOGY: &[Key] = &[
     key("BlockName", Kind::Line(BLOCK)).since(V23_11).honoured(),
     key("BlockSizes", Text).since(V23_11).honoured(),
+    key("RingName", Kind::Line(BLOCK)).since(V26_05).honoured(),
     key("SwitchName", Kind::Line(SWITCH)).honoured(),
 ];
 
-/// The keys of a `BlockName=` line.
+/// The keys of a `BlockName=` or `RingName=` line.
 pub const BLOCK: &[Key] = &[key("Nodes", Text).honoured()];
 
 /// The keys of a `SwitchName=` line.

@@ -95,6 +95,7 @@ fn manual() -> String {
     section(&mut out, "Keys of a SwitchName line", table::SWITCH);
     section(&mut out, "Keys of cgroup.conf", table::CGROUP);
     section(&mut out, "Keys of burst_buffer.conf", table::BURST);
+    section(&mut out, "Keys of helpers.conf", crate::HELPERS_KEYS);
     section(&mut out, "Keys of mpi.conf", table::MPI);
     section(&mut out, "Keys of oci.conf", table::OCI);
     section(&mut out, "Keys of flurm.conf", table::FLURM);

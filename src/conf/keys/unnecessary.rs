@@ -85,7 +85,12 @@ const GROUPS: &[Group] = &[
     Group {
         key: "SchedulerParameters",
         reason: "it is the default",
-        words: &["enable_hetjob_steps"],
+        words: &["assoc_limit_continue", "enable_hetjob_steps"],
+    },
+    Group {
+        key: "SchedulerParameters",
+        reason: "Slurm's commands have ignored it since 20.11: a size without a unit is in MiB",
+        words: &["default_gbytes"],
     },
     Group { key: "SlurmctldParameters", reason: "it is the default", words: &["cloud_reg_addrs"] },
     Group { key: "SlurmctldParameters", reason: NO_CONNECTION_MANAGER, words: CONNECTION_MANAGER },

@@ -6,9 +6,10 @@ use flurm_base::hostlist::HOSTS_MAX;
 use flurm_base::{BitSet, Hostlist, natural};
 
 use crate::diagnostic::{Place, Report};
+use crate::slurm::partition_lines::own_suspend_time;
 use crate::syntax::fields::Fields;
 use crate::syntax::source::{LocatedValue, Record};
-use crate::{INFINITE, NodeConf, NodeState};
+use crate::{INFINITE, Limit, NodeConf, NodeState};
 
 /// The nodes of all lines, in natural order of their names, as Slurm keeps them.
 pub(crate) fn nodes(records: &[Record], slurmd_port: u16, report: &mut Report) -> Vec<NodeConf> {
@@ -28,6 +29,21 @@ pub(crate) fn nodes(records: &[Record], slurmd_port: u16, report: &mut Report) -
     let mut nodes = builder.nodes;
     nodes.sort_by(|left, right| natural::order(&left.name, &right.name));
     nodes
+}
+
+/// The `SuspendTime` of each node that has one in its line or in a `DEFAULT` line before it.
+pub(crate) fn suspend_times(records: &[Record], report: &mut Report) -> BTreeMap<String, Limit> {
+    let (mut times, mut default) = (BTreeMap::new(), None);
+    for record in records.iter().filter(|record| record.key == "NodeName") {
+        let own = record.fields.get("SuspendTime").and_then(|it| own_suspend_time(it, report));
+        if record.name.eq_ignore_ascii_case("DEFAULT") {
+            default = own.or(default);
+        } else if let Some(time) = own.or(default).filter(|_| times.len() <= HOSTS_MAX) {
+            let names = Hostlist::parse(&record.name).unwrap_or_default();
+            times.extend(names.iter().map(|name| (name, time)));
+        }
+    }
+    times
 }
 
 struct Builder<'a> {
@@ -277,12 +293,7 @@ impl Builder<'_> {
 
     fn state(&mut self, fields: &Fields<'_>) -> NodeState {
         let text = fields.text("State").unwrap_or("UNKNOWN");
-        let state = NodeState::parse(text);
-        if state == Some(NodeState::External) {
-            let text = "`EXTERNAL` is not enforced: the node needs a daemon";
-            self.report.warning(fields.place("State"), "State", text);
-        }
-        state.unwrap_or_else(|| {
+        NodeState::parse(text).unwrap_or_else(|| {
             let names: Vec<&str> = NodeState::NAMES.iter().map(|(name, _)| *name).collect();
             let wrong = format!("`{text}` is not one of {}", names.join(", "));
             self.report.error(fields.place("State"), Some("State"), wrong);

@@ -236,13 +236,7 @@ impl Builder<'_> {
     }
 
     fn suspend_time(&mut self, fields: &Fields<'_>) -> Option<Limit> {
-        let text = fields.own("SuspendTime")?.value.text.clone();
-        let time = suspend_time(&text);
-        if time.is_none() {
-            let wrong = format!("`{text}` is not a number of seconds, INFINITE or NONE");
-            self.report.error(fields.place("SuspendTime"), Some("SuspendTime"), wrong);
-        }
-        time
+        own_suspend_time(fields.own("SuspendTime")?, self.report)
     }
 
     /// Resolves the interdependent `OverSubscribe` and `Exclusive*` keys.
@@ -316,6 +310,17 @@ fn host_list(names: &BTreeSet<String>) -> Hostlist {
     }
     list.uniq();
     list
+}
+
+/// Reads the `SuspendTime` of a partition or a node.
+pub(super) fn own_suspend_time(written: &LocatedValue, report: &mut Report) -> Option<Limit> {
+    let text = &written.value.text;
+    let time = suspend_time(text);
+    if time.is_none() {
+        let wrong = format!("`{text}` is not a number of seconds, INFINITE or NONE");
+        report.error(&written.place, Some("SuspendTime"), wrong);
+    }
+    time
 }
 
 /// Parses `SuspendTime`: seconds, or unlimited.

@@ -22,6 +22,14 @@ use crate::{Limit, Memory, Parameters, Sharing};
 /// Parses slurm.conf at `root` and its includes. Returns all diagnostics if any is an error;
 /// otherwise warnings are in [`Conf::warnings`].
 pub fn parse(load: Loader<'_>, root: &str) -> Result<Conf, Vec<Diagnostic>> {
+    parse_with_details(load, root).map(|(conf, _)| conf)
+}
+
+/// Like [`parse`], with the settings that [`Conf`] has no field for.
+pub fn parse_with_details(
+    load: Loader<'_>,
+    root: &str,
+) -> Result<(Conf, crate::ConfDetails), Vec<Diagnostic>> {
     let mut report = Report::default();
     let source = source::read(table::GLOBAL, load, root, &mut report);
     let mut resolver = Resolver { settings: settings(&source), source: &source, root, report };
@@ -32,8 +40,9 @@ pub fn parse(load: Loader<'_>, root: &str) -> Result<Conf, Vec<Diagnostic>> {
     let conf = resolver.conf();
     resolver.check_account_lists(&conf);
     resolver.check_linear_sharing(&conf);
+    let suspend_times = node_lines::suspend_times(&source.records, &mut resolver.report);
     let warnings = resolver.report.into_result()?;
-    Ok(Conf { warnings, ..conf })
+    Ok((Conf { warnings, ..conf }, crate::ConfDetails { suspend_times }))
 }
 
 /// Returns the value or default of every top-level key.

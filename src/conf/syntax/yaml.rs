@@ -30,6 +30,53 @@ pub(crate) enum Yaml {
     Map(Vec<Node>),
 }
 
+/// The values of a mapping, by key.
+pub(crate) type Entries<'n> = BTreeMap<&'static str, &'n Node>;
+
+/// Returns the name that `key` must be set to.
+pub(crate) fn name(
+    entries: &Entries<'_>,
+    key: &str,
+    place: &Place,
+    report: &mut Report,
+) -> Option<String> {
+    let name = entries.get(key).and_then(|node| node.text()).filter(|name| !name.is_empty());
+    if name.is_none() {
+        report.error(place, Some(key), "must be set to a name");
+    }
+    name.map(str::to_owned)
+}
+
+/// Returns the number that `key` must be set to, or else 0.
+pub(crate) fn number<T: std::str::FromStr + Default>(
+    entries: &Entries<'_>,
+    key: &str,
+    place: &Place,
+    report: &mut Report,
+) -> T {
+    let node = entries.get(key);
+    node.and_then(|node| node.text()?.parse().ok()).unwrap_or_else(|| {
+        let bits = size_of::<T>() * 8;
+        let text = format!("must be set to a whole number of at most {bits} bits");
+        report.error(node.map_or(place, |node| &node.place), Some(key), text);
+        T::default()
+    })
+}
+
+/// Returns the items of the list `key` of `owner`, which must have some.
+pub(crate) fn required_items<'n>(
+    owner: &Node,
+    entries: &Entries<'n>,
+    key: &str,
+    report: &mut Report,
+) -> &'n [Node] {
+    let items = entries.get(key).map(|node| node.items(key, report)).unwrap_or_default();
+    if items.is_empty() {
+        report.error(&owner.place, Some(key), "must list at least one");
+    }
+    items
+}
+
 impl Node {
     /// The text of a scalar.
     pub(crate) fn text(&self) -> Option<&str> {

@@ -42,8 +42,13 @@ pub(crate) fn admit(
     spec: &mut JobSpec,
     cluster: &Cluster,
 ) -> Result<(), Refused> {
-    crate::job::constraint::check(cluster, spec.features.as_deref(), Errno::InvalidFeature)?;
-    crate::job::constraint::check(cluster, spec.requests.prefer.as_deref(), Errno::InvalidPrefer)?;
+    crate::job::constraint::check(cluster, spec, spec.features.as_deref(), Errno::InvalidFeature)?;
+    crate::job::constraint::check(
+        cluster,
+        spec,
+        spec.requests.prefer.as_deref(),
+        Errno::InvalidPrefer,
+    )?;
     crate::options::values::refuse_on_cluster(spec, cluster)?;
     // A leading `*` marks a default.
     if desc.wckey.as_deref().is_some_and(|name| name.starts_with('*')) {
@@ -89,6 +94,7 @@ fn check_access(
     cluster.check_licenses(spec)?;
     crate::launch::prepare::check_x11(spec, cluster.settings())?;
     check_frequency(spec, cluster, request.gather_s)?;
+    crate::job::constraint::check_extra(cluster, spec.requests.extra.as_deref())?;
     crate::job::constraint::check_batch(spec)
 }
 

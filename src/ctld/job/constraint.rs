@@ -1,8 +1,10 @@
-//! Validation of `--constraint`, `--prefer` and `--batch`.
+//! Validation of `--constraint`, `--prefer`, `--batch` and `--extra`.
 
 use std::borrow::Cow;
 
-use flurm_model::{Cluster, Constraint, Errno, JobSpec, prolog_flags};
+use flurm_model::{
+    Cluster, Constraint, EXTRA_TERMS_MAX, Errno, ExtraConstraint, JobSpec, prolog_flags,
+};
 
 use crate::refused::Refused;
 
@@ -20,8 +22,26 @@ pub(crate) fn check_batch(spec: &JobSpec) -> Result<(), Refused> {
     }
 }
 
-/// Refuses a malformed expression, or a feature that no node has.
-pub(crate) fn check(cluster: &Cluster, text: Option<&str>, errno: Errno) -> Result<(), Refused> {
+/// With `extra_constraints`, refuses an `--extra` that is no expression.
+pub(crate) fn check_extra(cluster: &Cluster, extra: Option<&str>) -> Result<(), Refused> {
+    let extra =
+        extra.filter(|text| !text.is_empty() && cluster.setting_details().has_extra_constraints);
+    if extra.is_none_or(|text| ExtraConstraint::parse(text).is_some()) {
+        return Ok(());
+    }
+    let text = format!(
+        "--extra must be an expression of at most {EXTRA_TERMS_MAX} terms, such as a>=2&b=x"
+    );
+    Err(Refused::because(flurm_wire::Errno::ESLURM_INVALID_EXTRA.0, text))
+}
+
+/// Refuses a malformed expression, or a feature that no node has or can get for the job's user.
+pub(crate) fn check(
+    cluster: &Cluster,
+    spec: &JobSpec,
+    text: Option<&str>,
+    errno: Errno,
+) -> Result<(), Refused> {
     let Some(text) = text else { return Ok(()) };
     let Some(constraint) = Constraint::parse(text) else {
         return Err(Refused::because(
@@ -29,11 +49,21 @@ pub(crate) fn check(cluster: &Cluster, text: Option<&str>, errno: Errno) -> Resu
             format!("{text}: invalid feature expression"),
         ));
     };
+    if !cluster.allows_features(&constraint) {
+        let text =
+            "changeable features are mutually exclusive, or combined with brackets or counts";
+        return Err(Refused::because(errno.number(), text));
+    }
     if errno == Errno::InvalidPrefer && !validates_prefer(cluster) {
         return Ok(());
     }
+    let must_be_active =
+        cluster.setting_details().helpers.is_some() && cluster.feature_rules_for(spec).is_none();
     let available = |name: &&str| {
-        cluster.nodes().any(|node| node.conf.features.iter().any(|feature| feature == name))
+        cluster.nodes().any(|node| {
+            let all = if must_be_active { node.features_active() } else { &node.conf.features[..] };
+            all.iter().any(|feature| feature == name)
+        })
     };
     match constraint.names().into_iter().find(|name| !available(name)) {
         None => Ok(()),

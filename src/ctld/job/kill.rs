@@ -160,7 +160,12 @@ pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Decision, Refus
         commands.push(Box::new(found.command(now, by, act()).0));
     }
     let mut all = comment_updates(kill, &commands, cluster)?;
-    all.extend(commands);
+    all.extend(commands.into_iter().map(|command| match *command {
+        Command::Kill { job, .. } if cluster.job(job).is_some_and(Job::is_led) => {
+            Box::new(command.with_optional(Addition::Component, cluster))
+        }
+        _ => command,
+    }));
     Ok(Decision::ProposeMany(all, gather(kill, ids, refused, cluster)))
 }
 

@@ -108,6 +108,7 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
     let mut changes = Box::new(changes(desc, caller.level(settings))?);
     add_node_counts(desc, &mut changes, cluster)?;
     cluster.complete_license_names(&mut changes.licenses);
+    super::constraint::check_extra(cluster, desc.extra.as_deref())?;
     if desc.bitflags & RESET_ACCRUE_TIME != 0 {
         cluster.require_version(CLUSTER_VERSION_LIMITS, "ResetAccrueTime")?;
         changes.reset_accrual();
@@ -131,7 +132,7 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
     for (text, errno) in
         [(&changes.features, Errno::InvalidFeature), (&changes.prefer, Errno::InvalidPrefer)]
     {
-        constraint::check(cluster, text.as_deref().filter(|text| !text.is_empty()), errno)?;
+        constraint::check(cluster, &job.spec, text.as_deref().filter(|it| !it.is_empty()), errno)?;
     }
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), request.release)?;

@@ -1,11 +1,16 @@
 //! Dynamic nodes: `scontrol create nodename=…`, `scontrol delete nodename=…` and `slurmd -Z`.
 
 use flurm_base::Time;
-use flurm_model::{Cluster, Command, Errno, InitialState, Node, NodeChanges, NodeConf, NodeFlags};
+use flurm_conf::NodeState;
+use flurm_model::{
+    Addition, Cluster, Command, Errno, InitialState, Node, NodeChanges, NodeConf, NodeFlags,
+    NodeSettings,
+};
 use flurm_wire::Errno as WireErrno;
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
 use crate::node::control;
+use crate::node::power::seconds;
 use crate::node::selection::select;
 use crate::refused::Refused;
 use crate::request::{Decision, Gather, ReplyKind};
@@ -14,7 +19,7 @@ use crate::request::{Decision, Gather, ReplyKind};
 const DYNAMIC_NORM: u8 = 2;
 
 /// Parses a `NodeName=` line in slurm.conf syntax.
-fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
+fn line(text: &str, cluster: &Cluster) -> Result<(Vec<NodeConf>, NodeSettings), Refused> {
     let failed = |text: String| Refused::because(Errno::InvalidNodeName.number(), text);
     if text.contains('\n') || !text.to_ascii_lowercase().starts_with("nodename=") {
         return Err(failed(format!("Failed to parse nodeline '{text}'")));
@@ -25,8 +30,13 @@ fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
         "slurm.conf" => Ok(file.clone()),
         _ => Err(String::from("Include is not allowed in a node definition")),
     };
-    match flurm_conf::parse(&load, "slurm.conf") {
-        Ok(conf) => Ok(conf.nodes.iter().map(crate::config::node).collect()),
+    match flurm_conf::parse_with_details(&load, "slurm.conf") {
+        Ok((conf, details)) => {
+            let mut settings = NodeSettings::default();
+            settings.is_external = conf.nodes.iter().any(|node| node.state == NodeState::External);
+            settings.suspend_time_s = details.suspend_times.into_values().next().map(seconds);
+            Ok((conf.nodes.iter().map(crate::config::node).collect(), settings))
+        }
         Err(found) => {
             let words =
                 found.iter().map(|each| each.message.as_str()).collect::<Vec<_>>().join("; ");
@@ -35,20 +45,32 @@ fn line(text: &str, cluster: &Cluster) -> Result<Vec<NodeConf>, Refused> {
     }
 }
 
+fn creation(nodes: Vec<NodeConf>, settings: NodeSettings, cluster: &Cluster, at: Time) -> Command {
+    let command = Command::CreateNodes { at, nodes };
+    match settings == NodeSettings::default() {
+        true => command,
+        false => command.with_optional(Addition::NodeSettings(settings), cluster),
+    }
+}
+
 pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
-    let nodes = line(msg.extra.as_deref().unwrap_or(""), cluster)
+    let (nodes, settings) = line(msg.extra.as_deref().unwrap_or(""), cluster)
         .map_err(|refused| Refused { errno: WireErrno::SLURM_ERROR.0, ..refused })?;
     let comes_later =
         |node: &NodeConf| matches!(node.initial, InitialState::Future | InitialState::Cloud);
-    if !nodes.iter().all(comes_later) {
-        let text = "Only State=FUTURE and State=CLOUD allowed for nodes created by scontrol";
+    if settings != NodeSettings::default() {
+        let version = Addition::NodeSettings(settings).version_needed();
+        cluster.require_version(version, "State=EXTERNAL or a node's SuspendTime")?;
+    }
+    if !settings.is_external && !nodes.iter().all(comes_later) {
+        let text = "Only State=FUTURE, CLOUD, or EXTERNAL allowed for nodes created by scontrol";
         return Err(Refused::because(Errno::InvalidNodeState.number(), text));
     }
     if let Some(known) = nodes.iter().find(|node| cluster.node(&node.name).is_some()) {
         let text = format!("Node already exists in the node table ({})", known.name);
         return Err(Refused::because(WireErrno::ESLURM_NODE_ALREADY_EXISTS.0, text));
     }
-    Ok(Decision::Propose(Box::new(Command::CreateNodes { at: now, nodes }), ReplyKind::Code))
+    Ok(Decision::Propose(Box::new(creation(nodes, settings, cluster, now)), ReplyKind::Code))
 }
 
 pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
@@ -71,7 +93,8 @@ pub(crate) fn of_daemon(
     if registration.dynamic_type != DYNAMIC_NORM || cluster.node(name).is_some() {
         return Ok(None);
     }
-    Ok(Some(Command::CreateNodes { at: now, nodes: defined(registration, peer, cluster)? }))
+    let (nodes, settings) = defined(registration, peer, cluster)?;
+    Ok(Some(creation(nodes, settings, cluster, now)))
 }
 
 /// Returns the commands that must precede the first registration of a new `flurmd -Z` whose node
@@ -92,12 +115,13 @@ pub(super) fn of_successor(
     {
         return Ok(Vec::new());
     }
-    let Some(wanted) = defined(registration, peer, cluster)?.pop() else { return Ok(Vec::new()) };
+    let (mut nodes, settings) = defined(registration, peer, cluster)?;
+    let Some(wanted) = nodes.pop() else { return Ok(Vec::new()) };
     let uid = cluster.settings().slurm_uid;
     if !is_same_machine(&wanted, &node.configured) && !control::is_reserved(cluster, node) {
         let is_vacant = cluster.jobs_on(&node.conf.name).next().is_none();
         if is_vacant && (node.orphans.is_empty() || is_replaced && node.loss.is_some()) {
-            return Ok(redefine(node, wanted, uid, now));
+            return Ok(redefine(node, (wanted, settings), cluster, now));
         }
         if is_replaced {
             return Ok(control::fence(cluster, node, uid, now));
@@ -119,7 +143,13 @@ fn is_same_machine(one: &NodeConf, other: &NodeConf) -> bool {
 }
 
 /// No command resizes a node, so it is created again with what administrators have set.
-fn redefine(node: &Node, mut conf: NodeConf, uid: u32, at: Time) -> Vec<Command> {
+fn redefine(
+    node: &Node,
+    (mut conf, settings): (NodeConf, NodeSettings),
+    cluster: &Cluster,
+    at: Time,
+) -> Vec<Command> {
+    let uid = cluster.settings().slurm_uid;
     let is_invalid = node.flags.has(NodeFlags::INVALID_REG) && node.reason.starts_with("Low ");
     conf.initial = match node.flags {
         // That drain concerned the old definition.
@@ -133,7 +163,7 @@ fn redefine(node: &Node, mut conf: NodeConf, uid: u32, at: Time) -> Vec<Command>
     let (comment, extra) = (Some(node.comment.clone()), node.extra.clone());
     vec![
         Command::DeleteNode { at, node: node.conf.name.clone() },
-        Command::CreateNodes { at, nodes: vec![conf] },
+        creation(vec![conf], settings, cluster, at),
         control::update(node, NodeChanges { comment, extra, ..NodeChanges::default() }, uid, at),
     ]
 }
@@ -143,9 +173,11 @@ fn defined(
     registration: &NodeRegistration,
     peer: &str,
     cluster: &Cluster,
-) -> Result<Vec<NodeConf>, Refused> {
+) -> Result<(Vec<NodeConf>, NodeSettings), Refused> {
     let name = registration.node_name.as_deref().unwrap_or("");
-    let mut nodes = line(registration.dynamic_conf.as_deref().unwrap_or(""), cluster)?;
+    let (mut nodes, mut settings) =
+        line(registration.dynamic_conf.as_deref().unwrap_or(""), cluster)?;
+    settings.is_external = false;
     nodes.retain(|node| node.name.as_str() == name);
     for node in &mut nodes {
         if !matches!(node.initial, InitialState::Down | InitialState::Drain) {
@@ -159,5 +191,5 @@ fn defined(
             node.address = peer.to_owned();
         }
     }
-    Ok(nodes)
+    Ok((nodes, settings))
 }

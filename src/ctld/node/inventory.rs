@@ -92,7 +92,7 @@ fn summary(cluster: &Cluster, node: &Node) -> NodeSummary {
         state: node_state(cluster.node_state_number(node)).0.to_owned(),
         dynamic: node.flags.has(NodeFlags::DYNAMIC_NORM),
         address: node.conf.address.clone(),
-        responding: node.is_responding(),
+        responding: node.is_responding() || node.is_external(),
         down: node.is_down(),
         drain: node.flags.has(NodeFlags::DRAIN),
         reason: Some(node.reason.clone()).filter(|reason| !reason.is_empty()),

@@ -12,5 +12,6 @@ pub(crate) mod power;
 pub(crate) mod reports;
 pub(crate) mod selection;
 pub(crate) mod topology;
+pub(crate) mod topology_config;
 pub mod topology_names;
 pub(crate) mod update;

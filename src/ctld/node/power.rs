@@ -69,9 +69,13 @@ pub(crate) fn rebooted(names: &[NodeName], tells: bool, replies: &[Reply]) -> Me
     Message::ResponseSlurmRcMsg(RcMsg { return_code: 0, err_msg: Some(text) })
 }
 
+/// Converts a `SuspendTime`.
+pub(crate) fn seconds(limit: flurm_conf::Limit) -> Limit {
+    limit.at().map_or(Limit::Unlimited, Limit::Max)
+}
+
 /// Reads the power saving settings from slurm.conf.
 pub(crate) fn rules(conf: &Conf) -> PowerRules {
-    let seconds = |limit: flurm_conf::Limit| limit.at().map_or(Limit::Unlimited, Limit::Max);
     let rate = |key: &str| u32::try_from(conf.number(key).unwrap_or(0)).unwrap_or(u32::MAX);
     let is_there = |key: &str| !conf.text(key).is_empty();
     let mut rules = PowerRules {
@@ -141,7 +145,7 @@ impl ViewContext<'_> {
     pub fn reboot_order(&self, node: &NodeName) -> Option<RebootNodes> {
         let node = self.cluster.node(node)?;
         Some(RebootNodes {
-            features: None,
+            features: self.cluster.ordered_features(&node.conf.name).map(|it| it.0.join(",")),
             flags: 0,
             next_state: NO_VAL,
             node_list: Some(node.conf.name.to_string()),

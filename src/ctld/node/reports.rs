@@ -1,7 +1,12 @@
 //! Reports from node daemons: registration, batch script completion and epilog completion.
 
+use std::collections::BTreeSet;
+
 use flurm_base::{AttemptId, JobId, Time};
-use flurm_model::{BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeFlags, NodeName};
+use flurm_model::{
+    Addition, BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeFlags, NodeName,
+    ReportedFeatures,
+};
 use flurm_wire::launch_fields::SpoolEntry;
 use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
 use flurm_wire::records::{NodeRegistration, TresRecord};
@@ -24,6 +29,10 @@ pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<
     }
     let name = registration.node_name.as_deref().unwrap_or("");
     let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
+    if node.is_external() {
+        let text = format!("{name} has State=EXTERNAL, and so no daemon");
+        return Err(Refused::because(Errno::InvalidNodeState.number(), text));
+    }
     if let Some(drain) = crate::slurmd::drain_instead(registration, node, cluster, now) {
         return Ok(drain);
     }
@@ -69,8 +78,23 @@ pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<
         facts: Box::new(facts),
         running: running.collect(),
     };
+    let command = with_features(command, registration, cluster);
     let wants_tres = registration.flags & REGISTRATION_WANTS_TRES != 0;
     Ok(Decision::Propose(Box::new(command), ReplyKind::Registered { node, wants_tres }))
+}
+
+/// Adds the changeable features that a registration reports.
+fn with_features(command: Command, registration: &NodeRegistration, cluster: &Cluster) -> Command {
+    let Some(rules) = &cluster.setting_details().helpers else { return command };
+    let changeable = |list: &Option<String>| {
+        let (names, mut seen) = (list.iter().flat_map(|list| list.split(',')), BTreeSet::new());
+        let known = names.filter(|name| rules.changeable.contains_key(*name) && seen.insert(*name));
+        known.map(str::to_owned).collect()
+    };
+    let mut features = ReportedFeatures::default();
+    features.available = changeable(&registration.features_avail);
+    features.active = changeable(&registration.features_active);
+    command.with(Addition::Features(features))
 }
 
 /// Whether `step` is the extern step on a job's batch host. Counting it as the running attempt

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Hostlist;
-use flurm_conf::{Conf, TopologyConf};
+use flurm_conf::{Conf, Geometry, TopologyConf, TorusPlacement};
 use flurm_model::{NodeName, Switch, Topology};
 use flurm_wire::Message;
-use flurm_wire::messages::{self, TOPOLOGY_BLOCK, TOPOLOGY_FLAT, TOPOLOGY_TREE, TopologyResponse};
+use flurm_wire::messages::{
+    self, TOPOLOGY_BLOCK, TOPOLOGY_FLAT, TOPOLOGY_RING, TOPOLOGY_TORUS, TOPOLOGY_TREE,
+    TopologyResponse,
+};
 
 use crate::view::context::ViewContext;
 
@@ -15,7 +18,7 @@ const WAIT_MAX_S: u64 = 300;
 
 /// Returns whether `TopologyPlugin` uses topology.conf.
 pub fn has_switches(conf: &Conf) -> bool {
-    ["tree", "block"].iter().any(|plugin| conf.text("TopologyPlugin").ends_with(plugin))
+    ["tree", "block", "ring"].iter().any(|plugin| conf.text("TopologyPlugin").ends_with(plugin))
 }
 
 /// The switches of a cluster.
@@ -90,9 +93,38 @@ pub(crate) fn describe(view: &ViewContext<'_>, topology: &Topology) -> Message {
     })
 }
 
+/// Builds the reply that shows rings or tori.
+pub(crate) fn describe_geometry(view: &ViewContext<'_>, geometry: &Geometry) -> Message {
+    let mut reply = TopologyResponse { plugin_id: TOPOLOGY_RING, ..TopologyResponse::default() };
+    let exists = |name: &&str| view.cluster.node(name).is_some();
+    if let Geometry::Tori(tori) = geometry {
+        reply.plugin_id = TOPOLOGY_TORUS;
+        for torus in tori {
+            let placement = |placement: &TorusPlacement| {
+                let [x_size, y_size, z_size] = placement.dims;
+                let anchor_count = torus.anchors(placement).len().try_into().unwrap_or(u32::MAX);
+                messages::Placement { x_size, y_size, z_size, anchor_count }
+            };
+            let nodes = Vec::from_iter(torus.nodes().filter(exists).map(NodeName::from));
+            let (name, nodes) = (Some(torus.name.clone()), Some(view.host_list(&nodes)));
+            let ([x_size, y_size, z_size], placements) =
+                (torus.dims, torus.placements.iter().map(placement).collect());
+            reply.tori.push(messages::Torus { name, nodes, x_size, y_size, z_size, placements });
+        }
+        return Message::ResponseTopoInfo(reply);
+    }
+    for ((name, mut nodes), ring_index) in geometry.units().into_iter().zip(0..=u16::MAX) {
+        nodes.retain(exists);
+        let (name, size) = (Some(name.to_owned()), nodes.len().try_into().unwrap_or(u16::MAX));
+        let nodes = Some(flurm_base::hostlist::compress(nodes));
+        reply.rings.push(messages::Ring { name, nodes, ring_index, size });
+    }
+    Message::ResponseTopoInfo(reply)
+}
+
 /// Returns the leaves that each switch reaches. It follows the children, because a switch of a fat
 /// tree has several parents and the state names only one.
-fn leaves(topology: &Topology) -> Vec<BTreeSet<usize>> {
+pub(super) fn leaves(topology: &Topology) -> Vec<BTreeSet<usize>> {
     let switches = &topology.switches;
     let indexes: BTreeMap<&str, usize> = switches.iter().map(|one| &*one.name).zip(0..).collect();
     let mut order: Vec<usize> = (0..switches.len()).collect();

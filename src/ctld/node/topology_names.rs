@@ -10,7 +10,7 @@ use flurm_wire::messages::{TOPOLOGY_FLAT, TopologyResponse};
 use flurm_wire::records::NodeInfo;
 use flurm_wire::{Message, Release};
 
-use crate::node::topology::{describe, topology};
+use crate::node::topology::{describe, describe_geometry, topology};
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
@@ -40,7 +40,7 @@ pub fn configure(config: &mut Config, conf: &Conf, all: &Topologies) {
 }
 
 /// Returns a topology with the nodes that slurm.conf places in it.
-fn with_nodes(conf: &Conf, named: &NamedTopology) -> flurm_model::Topology {
+pub(super) fn with_nodes(conf: &Conf, named: &NamedTopology) -> flurm_model::Topology {
     let mut all = topology(conf, &named.conf);
     for node in &conf.nodes {
         let place = renamed(node.topology.as_deref().unwrap_or_default(), &named.name, STORED);
@@ -128,10 +128,17 @@ pub fn show(
             _ => unavailable("TopologyPlugin differs from topology.yaml".to_owned()).message(),
         };
     }
-    if !named.is_enforced() {
-        return unavailable(format!("{name}: rings and tori are not supported")).message();
-    }
     let view = ViewContext::new(cluster, now);
+    match &named.geometry {
+        Some(geometry) if release >= Release::V26_05 => return describe_geometry(&view, geometry),
+        Some(_) => {
+            return unavailable(format!("{name}: rings and tori need a client of 26.05")).message();
+        }
+        None if !named.is_enforced() => {
+            return unavailable(format!("{name}: a torus needs topology.yaml")).message();
+        }
+        None => {}
+    }
     match name == default.name {
         true => view.switches(),
         false => describe(&view, &with_nodes(conf, named)),

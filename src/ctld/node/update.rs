@@ -21,6 +21,11 @@ pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Decision, Refu
     }
     let common = changes(change)?;
     check_state(change.node_state, &names, cluster)?;
+    let extra = change.extra.as_deref().filter(|_| cluster.setting_details().has_extra_constraints);
+    if extra.is_some_and(|text| !text.is_empty() && flurm_model::NodeExtra::parse(text).is_none()) {
+        let text = "with extra_constraints, Extra must be JSON";
+        return Err(Refused::because(flurm_wire::Errno::ESLURM_INVALID_EXTRA.0, text));
+    }
     let paired = |list: &Option<String>, key, shared| per_node(list, names.len(), key, shared);
     let addresses = paired(&change.node_addr, "NodeAddr", false)?;
     let hostnames = paired(&change.node_hostname, "NodeHostname", false)?;

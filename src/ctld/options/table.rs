@@ -202,7 +202,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "environment::the_environment_of_a_batch_job_is_that_of_slurm",
         "submission::the_submitters_limits_and_umask_reach_the_job";
     "extra" ["extra"] Recorded,
-        "a label, as in Slurm without `SchedulerParameters=extra_constraints`",
+        "a label, unless `SchedulerParameters=extra_constraints` makes it a test of nodes",
         "options::recorded_options_are_shown_and_passed_on";
     "gid" "uid" ["group_id" "user_id"] Honoured,
         "for root and SlurmUser; refused by clients or with Invalid user id",

@@ -198,6 +198,10 @@ requests! {
         class: Read, cost: Cheap, lookups: Nothing, job: (msg.job.0), federated: None, size: Ok(()),
         handler: decide(batch::script(caller, msg.job.0.job_id, cluster)),
     }
+    RequestResourceLayout(msg) {
+        class: Read, cost: Varies, lookups: Nothing, job: (msg.job.0), federated: None, size: Ok(()),
+        handler: reply(view().resource_layout(caller, msg.job.0.job_id)?),
+    }
     RequestJobReady(msg) {
         class: Read, cost: Cheap, lookups: Nothing, job: (msg.job.0), federated: None, size: Ok(()),
         handler: reply(allocate::ready(cluster, msg.job.0.job_id)?),
@@ -247,6 +251,10 @@ requests! {
     RequestTopoInfo(msg) {
         class: Query, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
         handler: reply(view().switches()),
+    }
+    RequestTopoConfig {
+        class: Query, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
+        handler: reply(node::topology_config::show_default(cluster)),
     }
     RequestNodeAliasAddrs(msg) {
         class: Query, cost: Varies, lookups: Nothing, job: (), federated: None,

@@ -142,7 +142,7 @@ impl ViewContext<'_> {
             site_factor: NICE_OFFSET.wrapping_add_signed(requests.site_factor),
             start_protocol_ver: spec.client_release,
             state_desc: desc.map(Text::from),
-            state_reason: self.listed_reason(job).number(),
+            state_reason: self.reason_number(job),
             user_id: spec.uid,
             user_name: spec.user_name.as_deref().map(shown),
             nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
@@ -181,6 +181,20 @@ impl ViewContext<'_> {
         }
     }
 
+    /// Whether no node meets the job's `--extra`, which an update of a node can change.
+    pub(super) fn waits_for_extra(&self, job: &Job) -> bool {
+        job.base == JobBase::Pending
+            && self.listed_reason(job) == Reason::BadConstraints
+            && self.cluster.setting_details().has_extra_constraints
+            && job.spec.requests.extra.is_some()
+    }
+
+    /// Returns the job's reason as a number of Slurm's protocol.
+    pub(super) fn reason_number(&self, job: &Job) -> u32 {
+        const FAIL_CONSTRAINTS: u32 = 200;
+        if self.waits_for_extra(job) { FAIL_CONSTRAINTS } else { self.listed_reason(job).number() }
+    }
+
     /// Returns the text that clients show instead of the name of the job's reason.
     pub(crate) fn reason_description(&self, job: &Job) -> Option<String> {
         let is_current =
@@ -198,7 +212,7 @@ impl ViewContext<'_> {
             // Slurm gives a manually suspended job priority 0, so that it does not resume by
             // itself.
             (Hold::None, _) if job.gives_cpus_away() => 0,
-            (Hold::None, _) if job.is_unsatisfiable() => 0,
+            (Hold::None, _) if job.is_unsatisfiable() && !self.waits_for_extra(job) => 0,
             (Hold::None, _) => self.listed_priority(job),
             (Hold::User | Hold::Admin, _) => 0,
         }

@@ -34,7 +34,24 @@ impl ViewContext<'_> {
             nodes: None,
         };
         let last_update = UnixTime(self.now.secs());
-        let licenses = self.cluster.licenses().map(license).collect();
+        let mut licenses = Vec::from_iter(self.cluster.licenses().map(license));
+        let layers = self.cluster.layers();
+        for (at, resource) in self.cluster.setting_details().resources.iter().enumerate() {
+            licenses.extend(resource.layers.iter().enumerate().map(|(nth, layer)| {
+                let used = layers.used(at, nth).try_into().unwrap_or(u32::MAX);
+                let mut nodes = Vec::from_iter(layer.nodes.iter().map(String::as_str));
+                nodes.sort_by(|one, other| flurm_base::natural::order(one, other));
+                LicenseInfo {
+                    mode: resource.mode as u8,
+                    nodes: Some(flurm_base::hostlist::compress(nodes)),
+                    ..license(flurm_model::License {
+                        name: &resource.name,
+                        total: layer.count,
+                        used,
+                    })
+                }
+            }));
+        }
         Message::ResponseLicenseInfo(LicenseInfoMsg { last_update, licenses })
     }
 }

@@ -17,6 +17,7 @@ pub(crate) mod license;
 pub(crate) mod node;
 pub(crate) mod partition;
 pub(crate) mod priority;
+mod resource_layout;
 pub(crate) mod shares;
 mod time_limit;
 mod tres;

@@ -30,7 +30,7 @@ impl ViewContext<'_> {
         if is_mixed { (state & !node_state::BASE) | node_state::MIXED } else { state }
     }
 
-    /// Returns REBOOT_ISSUED if the node boots for a job with `--reboot`, unless it is a cloud node.
+    /// Returns REBOOT_ISSUED if the node boots for a job with `--reboot` or other features, unless it is a cloud node.
     fn reboot_for_job(&self, node: &Node) -> u32 {
         let rules = &self.cluster.settings().power;
         // Without power saving, nothing else powers a node up.
@@ -38,6 +38,8 @@ impl ViewContext<'_> {
             && !node.flags.has(NodeFlags::CLOUD)
             && rules.reboots
             && (!rules.saves || self.cluster.jobs_on(&node.conf.name).any(|job| job.spec.reboot));
+        let changes = self.cluster.ordered_features(&node.conf.name);
+        let reboots = changes.map_or(reboots, |(_, needs_reboot)| needs_reboot);
         if reboots { NodeFlags::REBOOT_ISSUED } else { 0 }
     }
 

@@ -170,7 +170,16 @@ pub(crate) async fn propose<E: Env>(
     config: Box<Config>,
 ) -> Result<(), ReconfigureError> {
     let at = attempt.controller().env().clock().wall();
-    match attempt.open(plan, Some(&Command::Configure { at, config })).await {
+    let mut command = Command::Configure { at, config };
+    if matches!(plan, Plan::Reconfigure) {
+        let (controller, files) = (attempt.controller(), attempt.controller().setup().files());
+        let cluster = controller.cluster();
+        if *cluster.setting_details() != *files.setting_details {
+            let details = flurm_model::SettingDetails::clone(&files.setting_details);
+            command = command.with_optional(flurm_model::Addition::Settings(details), &cluster);
+        }
+    }
+    match attempt.open(plan, Some(&command)).await {
         Ok(flurm_model::Reply::Refused(refusal)) => Err(ReconfigureError::Refused(refusal.text)),
         Ok(_) => Ok(()),
         Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => {

@@ -39,6 +39,20 @@ pub(crate) struct Client<E: Env> {
 }
 
 impl<E: Env> Client<E> {
+    /// Applies `keepalivetime`, which enables the other options of `CommunicationParameters` too.
+    pub(crate) fn keep_alive(&self, conf: &flurm_conf::Conf) {
+        let option = |name| conf.communication_parameters.number(name);
+        let Some(time) = option("keepalivetime").or_else(|| conf.number("KeepAliveTime")) else {
+            return;
+        };
+        let interval = option("keepaliveinterval").map(Duration::from_secs);
+        let probes = option("keepaliveprobes").map(|it| it.try_into().unwrap_or(u32::MAX));
+        let set = E::Net::keep_alive(&self.stream, Duration::from_secs(time), interval, probes);
+        if let Err(error) = set {
+            tracing::warn!("could not apply the keepalive options: {error}");
+        }
+    }
+
     /// Connects as the controller of `cluster`, which listens on `port`.
     pub(crate) async fn open(
         env: &E,

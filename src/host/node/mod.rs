@@ -9,6 +9,7 @@ mod boot;
 pub(crate) mod callerid;
 pub(crate) mod dispatch;
 pub(crate) mod error;
+mod features;
 pub(crate) mod forward;
 mod http;
 pub(crate) mod job;

@@ -23,9 +23,17 @@ pub(crate) fn reboot<E: Env>(daemon: &NodeDaemon<E>, order: &RebootNodes) -> Err
     if !is_for_run(order, daemon.started()) {
         return Errno::SLURM_SUCCESS;
     }
-    let command = daemon.setup().conf().text("RebootProgram").to_owned();
-    tracing::info!("rebooting this node: {command}");
-    detach::<E>(run(daemon.clone(), "reboot", command, REBOOT_MAX));
+    let (daemon, features) = (daemon.clone(), order.features.clone());
+    detach::<E>(async move {
+        if let Some(names) = features
+            && !Box::pin(super::features::activate(&daemon, &names)).await
+        {
+            return;
+        }
+        let command = daemon.setup().conf().text("RebootProgram").to_owned();
+        tracing::info!("rebooting this node: {command}");
+        run(daemon, "reboot", command, REBOOT_MAX).await;
+    });
     Errno::SLURM_SUCCESS
 }
 

@@ -95,12 +95,17 @@ pub(crate) async fn register_until_accepted<E: Env>(daemon: NodeDaemon<E>) {
     if E::Rt::timeout(EXIT_REPORTS_MAX, exits).await.is_err() {
         tracing::warn!("registering although the ends of some jobs are not reported");
     }
+    until_accepted(&daemon, None).await;
+    tracing::info!("node {} is registered", daemon.conf().name);
+}
+
+/// Repeats a registration until it is accepted. `activated` are features that have just been set.
+pub(super) async fn until_accepted<E: Env>(daemon: &NodeDaemon<E>, activated: Option<&str>) {
     let mut pause = PAUSE_MIN.get();
-    while !register(&daemon).await {
+    while !register_with(daemon, activated).await {
         E::Rt::sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX.get());
     }
-    tracing::info!("node {} is registered", daemon.conf().name);
 }
 
 /// Returns whether this node is registered, or becomes so within [`CLIENT_WAIT_MAX`]. The
@@ -156,9 +161,14 @@ pub(crate) fn register_for_unreadable_request<E: Env>(daemon: &NodeDaemon<E>) {
 }
 
 /// Sends a registration. Unless flurmctld is expected and answers, identifies the controller too.
-async fn exchange<E: Env>(daemon: &NodeDaemon<E>) -> Result<Message, RpcError> {
+async fn exchange<E: Env>(
+    daemon: &NodeDaemon<E>,
+    activated: Option<&str>,
+) -> Result<Message, RpcError> {
     let send = async || {
-        let message = Message::MessageNodeRegistrationStatus(Box::new(registration(daemon).await));
+        let mut own = Box::new(registration(daemon).await);
+        Box::pin(super::features::report(daemon, &mut own, activated)).await;
+        let message = Message::MessageNodeRegistrationStatus(own);
         daemon.setup().controllers().call(&message).await
     };
     let unidentified = || RpcError::NotSent("no controller was identified".to_owned());
@@ -191,8 +201,12 @@ async fn exchange<E: Env>(daemon: &NodeDaemon<E>) -> Result<Message, RpcError> {
 
 /// Registers once. Returns whether the controllers have accepted it.
 pub(crate) async fn register<E: Env>(daemon: &NodeDaemon<E>) -> bool {
+    register_with(daemon, None).await
+}
+
+async fn register_with<E: Env>(daemon: &NodeDaemon<E>, activated: Option<&str>) -> bool {
     let _guard = daemon.registration_lock().lock().await;
-    let accepted = match Box::pin(exchange(daemon)).await {
+    let accepted = match Box::pin(exchange(daemon, activated)).await {
         Ok(Message::ResponseNodeRegistration(answer)) => {
             let tres = answer.tres_list.unwrap_or_default();
             let controllers = daemon.setup().controllers();

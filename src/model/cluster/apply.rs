@@ -212,6 +212,7 @@ impl Cluster {
         self.remember_failed_task(at, id);
         self.submitted_requests.remove(&id);
         self.job_details.remove(&id);
+        self.layer_charges.remove(&id);
         self.forget_run_time(id);
         let job = self.jobs.remove(&id).expect("the job to remove exists");
         self.touched.0.push(id);

@@ -37,7 +37,7 @@ pub(crate) struct Epoch {
 }
 
 fn is_in_service(node: &Node) -> bool {
-    node.base == NodeBase::Up && !node.is_away()
+    node.base == NodeBase::Up && !node.is_away() && !node.is_external()
 }
 
 impl Cluster {

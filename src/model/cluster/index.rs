@@ -15,6 +15,7 @@ use crate::cluster::job_keys::{JobKeys, KeyLists};
 use crate::cluster::occupancy::{Holder, Occupancy};
 use crate::job::dependency::dependents::Dependents;
 use crate::job::dependency::singleton::NameKey;
+use crate::resources::license::hierarchical::Hierarchy;
 use crate::{
     Allocation, ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Limit, Node,
     NodeAllocation, NodeAllocationState, NodeName, Partition, PartitionName, Settings, annotation,
@@ -81,6 +82,7 @@ pub(crate) struct Index {
     /// `members` as sorted node indexes.
     pub(crate) places: Shared<BTreeMap<PartitionName, Vec<u32>>>,
     pub(crate) fabrics: Arc<crate::Fabrics>,
+    pub(crate) hierarchies: Arc<[Hierarchy]>,
     /// `RestrictedCoresPerGPU`, for the nodes that have it.
     pub(crate) cores_per_gpu: Shared<BTreeMap<NodeName, u16>>,
     pub(crate) arrays: OrdMap<JobId, ArrayIndex>,
@@ -172,6 +174,7 @@ impl Index {
     /// Rebuilds node order, partition order and partition membership.
     pub(crate) fn order_tables(&mut self, cluster: &Cluster) {
         self.fabrics = Arc::new(crate::Fabrics::of(cluster));
+        self.hierarchies = Hierarchy::all_of(cluster);
         self.cores_per_gpu = cluster.settings.cores_per_gpu().into();
         let ranked = cluster.nodes.values().enumerate();
         let mut nodes: Vec<_> = ranked.map(|(rank, n)| (n.index, rank, &n.conf.name)).collect();

@@ -152,6 +152,13 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
     pub(crate) submit_keys: submit_keys::SubmitKeys,
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) node_details: OrdMap<NodeName, crate::node::details::NodeDetails>,
+    /// What each job holds of hierarchical resources.
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) layer_charges: OrdMap<JobId, Vec<crate::resources::license::hierarchical::Charge>>,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]
@@ -635,6 +642,7 @@ impl Cluster {
         let Some(allocation) = &job.allocation else { return Vec::new() };
         let held =
             allocation.shares.iter().filter(|share| share.state == NodeAllocationState::Held);
+        let held = held.filter(|share| !self.is_external(&share.node));
         let nodes: Vec<NodeName> = held.map(|share| share.node.clone()).collect();
         let order = |request: &crate::SignalRequest| Order::Signal {
             job: id,

@@ -133,7 +133,7 @@ impl Cluster {
             ClusterAct::LeaseLost(holder) => return Ok(self.lease_lost(cx, holder)),
             ClusterAct::LeaseFenced(holder) => return Ok(self.lease_fenced(cx, holder)),
             ClusterAct::PurgeExpired => match cx.addition {
-                Some(crate::Addition::Settings(new)) => self.setting_details = new.clone().into(),
+                Some(crate::Addition::Settings(new)) => self.replace_setting_details(cx, new),
                 _ => self.purge_expired(cx.at),
             },
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(cx, *id)),

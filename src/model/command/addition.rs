@@ -1,10 +1,14 @@
 //! Commands, arguments and settings that are newer than [`Command`] and [`crate::Settings`], which are
 //! released and cannot grow.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use flurm_base::RequestKey;
+use flurm_conf::{FeatureRules, Geometry, HierarchicalResource};
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Command, CommandTexts, NodeName};
+use crate::cluster::apply::Context;
+use crate::{Cluster, Command, CommandTexts, Event, Limit, NodeName};
 
 /// An extra argument of a command, from cluster version 27. The handler finds it in its context. Stored:
 /// append variants.
@@ -31,7 +35,7 @@ use crate::{Cluster, Command, CommandTexts, NodeName};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Addition {
-    /// For [`crate::ClusterAct::PurgeExpired`], which it replaces.
+    /// For [`Command::Configure`], or for [`crate::ClusterAct::PurgeExpired`], which it replaces.
     Settings(SettingDetails),
     /// For [`Command::SignalStep`] with SIGKILL: the UID of the sender, for accounting.
     StepKiller(u32),
@@ -42,6 +46,12 @@ pub enum Addition {
     SubmitKey(crate::SubmitKey),
     /// A decision of the idle GPU policy.
     IdleGpus(crate::IdleGpuChange),
+    /// For [`Command::CreateNodes`].
+    NodeSettings(crate::NodeSettings),
+    /// For [`Command::NodeRegistered`].
+    Features(crate::ReportedFeatures),
+    /// For [`Command::Kill`]: a pending component of a hetjob is cancelled without the others.
+    Component,
 }
 
 /// The settings from cluster version 27. Stored: append fields.
@@ -50,6 +60,18 @@ pub enum Addition {
 pub struct SettingDetails {
     /// Whether slurm.conf has an `Epilog`.
     pub has_epilog: bool,
+    /// `SchedulerParameters=extra_constraints`.
+    pub has_extra_constraints: bool,
+    /// The nodes of slurm.conf with `State=EXTERNAL`.
+    pub external_nodes: BTreeSet<NodeName>,
+    /// The seconds of `SuspendTime`, for each node of slurm.conf that has its own.
+    pub suspend_times: BTreeMap<NodeName, Limit>,
+    /// helpers.conf, with `NodeFeaturesPlugins=node_features/helpers`.
+    pub helpers: Option<FeatureRules>,
+    /// resources.yaml.
+    pub resources: Vec<HierarchicalResource>,
+    /// The topologies of rings or tori, by name. The default one also has the empty name.
+    pub geometries: BTreeMap<String, Geometry>,
 }
 
 impl Addition {
@@ -60,6 +82,9 @@ impl Addition {
             | Self::StepKiller(_)
             | Self::Submission(_)
             | Self::SubmitKey(_)
+            | Self::NodeSettings(_)
+            | Self::Features(_)
+            | Self::Component
             | Self::IdleGpus(_) => crate::cluster::version::CLUSTER_VERSION_DETAILS,
         }
     }
@@ -87,6 +112,25 @@ impl Cluster {
     /// The settings that [`Self::settings`] does not have.
     pub fn setting_details(&self) -> &SettingDetails {
         &self.setting_details
+    }
+
+    /// Replaces them without a reconfiguration.
+    pub(crate) fn replace_setting_details(&mut self, cx: &mut Context<'_>, new: &SettingDetails) {
+        let before = std::mem::replace(&mut self.setting_details, new.clone().into());
+        if *before != (SettingDetails { has_epilog: before.has_epilog, ..new.clone() }) {
+            self.reindex_tables();
+            self.follow_setting_details(cx, &before);
+            cx.events.push(Event::Configured);
+        }
+    }
+
+    /// Applies them to the nodes and jobs, once the tables are indexed.
+    pub(crate) fn follow_setting_details(&mut self, cx: &mut Context<'_>, before: &SettingDetails) {
+        self.apply_node_settings(cx);
+        if before.resources != self.setting_details.resources {
+            self.charge_all_layers();
+            self.hold_all_for_invalid_licenses(cx);
+        }
     }
 
     /// Whether the node takes no job because it is COMPLETING. An `Epilog` may rely on that, for example

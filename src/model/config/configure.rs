@@ -25,6 +25,11 @@ impl Cluster {
     pub(crate) fn configure(&mut self, cx: &mut Context<'_>, config: &Config) -> Outcome {
         let at = cx.at;
         check_config(config)?;
+        let details = self.setting_details.clone();
+        if let Some(crate::Addition::Settings(new)) = cx.addition {
+            self.check_external_nodes(new)?;
+            self.setting_details = new.clone().into();
+        }
         if self.cluster_id == 0 {
             self.cluster_id = cluster_id_of(&config.settings.cluster_name);
             self.job_id_next = config.settings.job_id_first.max(self.job_id_next).max(1);
@@ -55,12 +60,12 @@ impl Cluster {
         self.end_on_nodes_configured_down(cx);
         self.hold_unrunnable(cx);
         if before.0.licenses != self.settings.licenses && self.version() >= CLUSTER_VERSION_LIMITS {
-            let licensed = self.pending().filter(|job| job.spec.requests.licenses.is_some());
-            for id in Vec::from_iter(licensed.map(|job| job.id)) {
-                self.hold_for_invalid_licenses(cx, id);
-            }
+            self.hold_all_for_invalid_licenses(cx);
         }
-        if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone()) {
+        self.follow_setting_details(cx, &details);
+        if before != (self.settings.clone(), self.nodes.clone(), self.partitions.clone())
+            || details != self.setting_details
+        {
             self.updated.config = self.updated.config.max(at);
             self.updated.nodes = self.updated.nodes.max(at);
             self.updated.partitions = self.updated.partitions.max(at);

@@ -47,8 +47,10 @@ impl Cluster {
         }
         let job = self.find_job(id)?;
         match job.base {
-            // A pending hetjob can only be cancelled as a whole.
-            JobBase::Pending if job.is_led() => Err(Refusal::from(Errno::NotWholeHetJob)),
+            // Only a filter of `scancel --ctld` can select a part of a pending hetjob.
+            JobBase::Pending if job.is_led() && !cx.is_for_component() => {
+                Err(Refusal::from(Errno::NotWholeHetJob))
+            }
             JobBase::Pending if kills => {
                 self.change_job(cx.at, id, |job, _| job.ended_by = Some(by.uid));
                 Ok(self.cancel_pending(cx, id, JobBase::Cancelled))
@@ -114,7 +116,9 @@ impl Cluster {
         self.queue_end_mail(at, id);
         self.abort_allocation(at, id);
         self.complete_cleanup(cx, id);
-        self.cancel_components(cx, id);
+        if !cx.is_for_component() {
+            self.cancel_components(cx, id);
+        }
         Reply::Done
     }
 

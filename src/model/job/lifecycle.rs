@@ -165,6 +165,9 @@ impl Cluster {
         let at = cx.at;
         let job = &self.jobs[&id];
         let open = job.allocation.as_deref().is_some_and(crate::Allocation::is_open);
+        if !open {
+            self.layer_charges.remove(&id);
+        }
         let early = flurm_base::planted::is("model_requeues_before_confirmation");
         let cleans = open || job.programs.epilog.is_some();
         if cleans && !(early && job.base == JobBase::Pending) {
@@ -692,8 +695,10 @@ pub(crate) fn end_shares(
         if share.state == NodeAllocationState::Held {
             share.state = NodeAllocationState::Ending { since: at };
         }
-        let answered = nodes.get(&share.node).is_some_and(crate::Node::is_answered_for);
-        if answered || flurm_base::planted::is("model_frees_before_confirmation") {
+        let has_no_process = |node: &crate::Node| node.is_answered_for() || node.is_external();
+        if nodes.get(&share.node).is_some_and(has_no_process)
+            || flurm_base::planted::is("model_frees_before_confirmation")
+        {
             share.state = NodeAllocationState::Freed;
         }
     }

@@ -232,7 +232,10 @@ mod tests {
         for has_epilog in [false, true] {
             let mut fixture = fixture(0);
             let command = Command::OfCluster { at: fixture.now, act: ClusterAct::PurgeExpired };
-            fixture.apply(&command.with(Addition::Settings(SettingDetails { has_epilog })));
+            fixture.apply(
+                &command
+                    .with(Addition::Settings(SettingDetails { has_epilog, ..Default::default() })),
+            );
             let (first, second) = (fixture.runs("n1"), fixture.submits());
             fixture.ends(first, "n1", 0);
             let start = fixture.start_of(second, &["n1"]);

@@ -76,6 +76,7 @@ impl Cluster {
                 job.spec_mut().requests.licenses = text;
                 job.licenses = held;
             });
+            self.charge_layers(id);
         }
         if is_resized {
             flurm_base::sometimes!("a running job gave nodes back");
@@ -113,6 +114,7 @@ impl Cluster {
             job.remove_annotation::<annotation::KeptRequest>();
             job.remove_annotation::<annotation::FixedBilling>();
         });
+        self.charge_layers(id);
         self.orphan_unconfirmed(cx, id, &open);
         self.complete_freed_steps(cx, id);
         self.touch_nodes_of(cx, id);

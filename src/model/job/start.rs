@@ -236,6 +236,13 @@ impl Cluster {
                 return Err(StartRefusal::Resources);
             }
         }
+        let nodes = start.placements.iter().map(|part| &self.nodes[&part.node]);
+        if !self.allows_nodes(&job.spec, nodes.clone()) {
+            return Err(StartRefusal::Node);
+        }
+        if !self.fits_layers(&job.spec, nodes.map(|node| node.index)) {
+            return Err(StartRefusal::Licenses);
+        }
         if self.shares_closed_block(job, start) {
             return Err(StartRefusal::Resources);
         }
@@ -306,7 +313,8 @@ impl Cluster {
             let constraint = request.as_deref().and_then(Constraint::parse);
             constraint.is_some_and(|constraint| constraint.met_by(&nodes))
         };
-        if requested.iter().any(meets) { Ok(()) } else { Err(StartRefusal::Node) }
+        let is_met = requested.iter().any(meets) || self.feature_changes(job, start).is_some();
+        if is_met { Ok(()) } else { Err(StartRefusal::Node) }
     }
 
     /// Whether the partition's limits forbid the start.
@@ -604,6 +612,7 @@ impl Cluster {
             return compat_rules::start(self, cx, start, selected);
         }
         let at = cx.at;
+        self.change_features(cx, start);
         self.begin_run_time(at, start);
         self.leave_queue(at, start);
         let mut grant = self.grant(at, start, selected);
@@ -617,6 +626,7 @@ impl Cluster {
         });
         self.keep_deadline_limit(at, start.job);
         self.store_unused_cpus(at, start.job);
+        self.charge_layers(start.job);
         self.announce_start(cx, start);
     }
 

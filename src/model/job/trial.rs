@@ -282,8 +282,14 @@ impl Cluster {
     fn suitability(&self, spec: &JobSpec) -> impl Fn(&Node) -> bool {
         let features = spec.features.as_deref().and_then(Constraint::parse).and_then(|it| it.each);
         let gres = crate::shape::request::gres_requests(spec);
+        let (rules, is_external) = (self.feature_rules_for(spec), spec.is_external());
         move |node| {
-            features.as_ref().is_none_or(|each| each.met_by(node.features_active()))
+            let changes =
+                |each| rules.is_some_and(|it| self.feature_change((each, it), node).is_some());
+            features
+                .as_ref()
+                .is_none_or(|each| each.met_by(node.features_active()) || changes(each))
+                && (is_external || !node.is_external())
                 && gres
                     .iter()
                     .all(|it| self.gres_of(&node.conf.name).iter().any(|part| part.name == it.name))

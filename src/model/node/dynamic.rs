@@ -32,13 +32,23 @@ impl Cluster {
             return Err(Refusal::new(Errno::InvalidNodeCount, text));
         }
         let last = self.nodes.values().map(|node| node.index).max();
+        let settings = match cx.addition {
+            Some(crate::Addition::NodeSettings(settings)) => *settings,
+            _ => crate::NodeSettings::default(),
+        };
         for (index, conf) in (last.map_or(0, |last| last.saturating_add(1))..).zip(confs) {
             let mut node = new_node(cx.at, conf, index);
             node.flags.set(NodeFlags::DYNAMIC_NORM, true);
             if node.flags.has(NodeFlags::CLOUD) && self.version() >= CLUSTER_VERSION_DETAILS {
                 node.last_busy = Some(cx.at);
             }
+            if settings.is_external {
+                node.set_external(true);
+            }
             self.nodes.insert(conf.name.clone(), node);
+            self.change_node_details(&conf.name, |own| {
+                own.suspend_time_s = settings.suspend_time_s
+            });
             cx.events.push(Event::NodeChanged(conf.name.clone()));
         }
         self.updated.nodes = self.updated.nodes.max(cx.at);
@@ -46,6 +56,7 @@ impl Cluster {
         self.place_nodes();
         self.join_partitions();
         self.reindex_tables();
+        confs.iter().for_each(|conf| self.show_changeable_features(cx, &conf.name));
         Ok(Reply::Done)
     }
 
@@ -61,6 +72,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::NodesBusy));
         }
         self.nodes.remove(name);
+        self.node_details.remove(name);
         for switch in &mut self.settings.topology.switches {
             switch.nodes.retain(|node| node != name);
         }

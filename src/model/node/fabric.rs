@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use flurm_base::Hostlist;
+use flurm_conf::Geometry;
 
-use crate::{Cluster, JobSpec, PartitionName, Sharing, Topology, extension};
+use crate::{
+    Cluster, JobSpec, NodeGroups, NodeName, PartitionName, Sharing, Switch, Topology, extension,
+};
 
 /// A switch, or a base block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,7 +25,7 @@ pub(crate) struct Unit {
     nodes: Vec<u32>,
 }
 
-/// One tree or block topology.
+/// One topology that is not flat.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fabric {
     /// Switches or blocks, in the order of the configuration. Base blocks come first.
@@ -33,6 +36,8 @@ pub struct Fabric {
     pub(crate) block_size: usize,
     /// Bit `n` is set if `2^n` base blocks form a block.
     pub(crate) block_levels: u32,
+    /// For rings or tori, each of which is a leaf.
+    groups: Option<NodeGroups>,
 }
 
 impl Fabric {
@@ -67,6 +72,22 @@ impl Fabric {
             (unit.level, unit.leaves, unit.nodes) = (switch.level, leaves, nodes);
         }
         fabric
+    }
+
+    fn of_geometry(geometry: &Geometry, index_of: impl Fn(&str) -> Option<u32>) -> Self {
+        let leaf = |(name, nodes): (&str, Vec<&str>)| Switch {
+            name: name.to_owned(),
+            nodes: nodes.into_iter().map(NodeName::from).collect(),
+            ..Switch::default()
+        };
+        let switches = geometry.units().into_iter().map(leaf).collect();
+        let fabric = Self::new(&Topology { switches, ..Topology::default() }, &index_of);
+        Self { groups: Some(NodeGroups::new(geometry, index_of)), ..fabric }
+    }
+
+    /// The groups of nodes that jobs may get, if it consists of rings or tori.
+    pub const fn groups(&self) -> Option<&NodeGroups> {
+        self.groups.as_ref()
     }
 
     /// Whether it consists of blocks.
@@ -125,18 +146,21 @@ impl Fabrics {
     }
 
     pub(crate) fn of(cluster: &Cluster) -> Self {
-        let prepared = |topology: &Topology| {
+        let prepared = |name: &str, topology: &Topology| {
             let index_of = |name: &str| cluster.nodes.get(name).map(|node| node.index);
-            (!topology.is_flat()).then(|| Arc::new(Fabric::new(topology, index_of)))
+            match cluster.setting_details.geometries.get(name) {
+                Some(geometry) => Some(Arc::new(Fabric::of_geometry(geometry, index_of))),
+                None => (!topology.is_flat()).then(|| Arc::new(Fabric::new(topology, index_of))),
+            }
         };
-        let mut all = Self { default: prepared(&cluster.settings.topology), ..Self::default() };
+        let mut all = Self { default: prepared("", &cluster.settings.topology), ..Self::default() };
         let mut named = BTreeMap::new();
         for partition in cluster.partitions.keys() {
             if cluster.setting::<extension::ExclusiveTopology>(partition).is_some() {
                 all.exclusive.insert(partition.clone());
             }
             let name = cluster.setting::<extension::PartitionTopology>(partition);
-            let fabric = || Some(prepared(&cluster.setting::<extension::Topology>(name?)??));
+            let fabric = || Some(prepared(name?, &cluster.setting::<extension::Topology>(name?)??));
             if let Some(fabric) = named.entry(name).or_insert_with(fabric) {
                 all.others.insert(partition.clone(), fabric.clone());
             }

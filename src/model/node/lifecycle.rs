@@ -36,7 +36,7 @@ impl Cluster {
             });
             return Ok(Reply::Registered { orphans: Vec::new() });
         }
-        if node.is_stale_registration(facts) {
+        if node.is_stale_registration(facts) && !self.completes_rebootless_change(cx, name) {
             return Ok(Reply::Registered { orphans: Vec::new() });
         }
         let awaited = NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED;
@@ -51,6 +51,7 @@ impl Cluster {
         };
         let orphans: Vec<_> = running.iter().copied().filter(orphan).collect();
         self.note_orphans(cx, name, &orphans);
+        self.record_features(cx, name);
         self.configure_jobs_on(cx, name);
         Ok(Reply::Registered { orphans })
     }
@@ -63,7 +64,7 @@ impl Cluster {
         name: &NodeName,
         orphans: &[(JobId, AttemptId)],
     ) {
-        if orphans.is_empty() || !self.nodes.contains_key(name) {
+        if orphans.is_empty() || self.nodes.get(name).is_none_or(Node::is_external) {
             return;
         }
         flurm_base::sometimes!("a node may have an attempt that nobody wants");

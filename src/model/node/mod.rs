@@ -1,10 +1,14 @@
 //! The node record: configuration, reported hardware and state.
 
 pub(crate) mod admission;
+pub(crate) mod changeable;
+pub(crate) mod details;
 pub(crate) mod dynamic;
 mod exclusive_blocks;
 pub(crate) mod fabric;
 pub(crate) mod fence;
+pub(crate) mod filters;
+pub(crate) mod groups;
 mod held_gres;
 mod last_busy;
 pub(crate) mod lifecycle;
@@ -180,6 +184,8 @@ impl NodeFlags {
     pub const RESERVED: u32 = flurm_base::slurm::node_state::RESERVED;
     /// A cloud node.
     pub const CLOUD: u32 = flurm_base::slurm::node_state::CLOUD;
+    /// Has no daemon; see [`Node::is_external`].
+    pub const EXTERNAL: u32 = flurm_base::slurm::node_state::EXTERNAL;
     /// Accepts no new jobs.
     pub const DRAIN: u32 = flurm_base::slurm::node_state::DRAIN;
     /// A job is terminating on the node.

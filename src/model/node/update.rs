@@ -55,6 +55,7 @@ impl Cluster {
             self.confirm_orphans(cx, name);
         }
         self.free_on_operator_down(cx, name);
+        self.forget_changed_features(cx, name);
         self.note_reconfiguration(at);
         Ok(Reply::Done)
     }
@@ -122,7 +123,7 @@ impl Cluster {
             NodeStateChange::PowerUp
             | NodeStateChange::PowerDown
             | NodeStateChange::PowerDownAsap
-            | NodeStateChange::PowerDownForce => self.settings.power.saves,
+            | NodeStateChange::PowerDownForce => self.settings.power.saves && !node.is_external(),
             NodeStateChange::Down
             | NodeStateChange::Drain
             | NodeStateChange::Fail
@@ -184,7 +185,7 @@ fn change_state(at: Time, node: &mut Node, uid: u32, state: NodeStateChange) {
         NodeStateChange::Future => {
             node.base = NodeBase::Future;
             record_operator_down(node);
-            node.flags = NodeFlags(node.flags.0 & NodeFlags::DYNAMIC_NORM);
+            node.flags = NodeFlags(node.flags.0 & (NodeFlags::DYNAMIC_NORM | NodeFlags::EXTERNAL));
         }
     }
     if node.flags.0 & reboots == 0 {
@@ -198,7 +199,7 @@ fn put_in_service(node: &mut Node) {
     node.flags.set(NodeFlags::DRAIN | NodeFlags::FAIL, false);
     if node.is_down() {
         node.base = NodeBase::Up;
-        if node.registered.is_none() && !node.is_away() {
+        if node.registered.is_none() && !node.is_away() && !node.is_external() {
             node.flags.set(NodeFlags::NO_RESPOND, true);
         }
     }

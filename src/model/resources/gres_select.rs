@@ -113,6 +113,8 @@ pub struct NodeRoom {
     pub(crate) cores_per_gpu: u16,
     /// The cluster's topologies. A snapshot of the scheduler keeps them with its first node.
     pub fabrics: Option<Arc<crate::Fabrics>>,
+    /// The filters of the snapshot's nodes, kept likewise.
+    pub filters: Option<Arc<crate::NodeFilters>>,
 }
 
 /// A device that could satisfy a request.
@@ -147,7 +149,18 @@ impl NodeRoom {
         rules: CoreRules,
     ) -> Self {
         let (free, explicit) = (usable.clone(), BitSet::new());
-        Self { map, free, usable, parts, uses, rules, explicit, cores_per_gpu: 0, fabrics: None }
+        Self {
+            map,
+            free,
+            usable,
+            parts,
+            uses,
+            rules,
+            explicit,
+            cores_per_gpu: 0,
+            fabrics: None,
+            filters: None,
+        }
     }
 
     /// Frees all cores and devices.

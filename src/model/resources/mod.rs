@@ -3,6 +3,7 @@
 mod charged_cpus;
 pub(crate) mod constraint;
 pub(crate) mod cores;
+pub(crate) mod extra;
 mod gpu_cores;
 pub(crate) mod gres;
 pub(crate) mod gres_flags;

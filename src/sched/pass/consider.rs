@@ -15,6 +15,9 @@ use crate::{JobView, PartitionView};
 /// Upper bound when shortening an unlimited job: one year, in minutes.
 const MINUTES_MAX: u32 = 365 * 24 * 60;
 
+/// How long a job waits for a limit if no running job has an end, by Slurm's estimate.
+const LIMIT_WAIT: Span = Span::secs(500);
+
 impl<'a> Pass<'a> {
     pub(super) fn consider(&mut self, job: &'a JobView, partition: &'a PartitionView) {
         let has_reason =
@@ -23,6 +26,9 @@ impl<'a> Pass<'a> {
         let (withheld, starts) = (self.withheld.remove(&job.id), self.starts.len());
         withheld.iter().for_each(|licenses| self.licenses.give_back(licenses));
         self.start_or_explain(job, partition);
+        if self.policy.stops_at_limits {
+            self.stop_at_limit(job, partition);
+        }
         if let Some(licenses) = withheld.filter(|_| self.starts.len() == starts) {
             self.withheld.entry(job.id).or_insert_with(|| self.licenses.take_free(&licenses));
         }
@@ -96,6 +102,9 @@ impl<'a> Pass<'a> {
                     self.start_placed(request, placed, length, &licenses);
                 }
                 None if job.spec.requests.is_attracted() => return,
+                None if self.lacks_layers(request) => {
+                    return self.leave_pending(request, Lack::Licenses);
+                }
                 None if self.waits_for_quota(request, length) => {
                     let text = String::from("the partition has reached MaxCPUsPerNode");
                     return self.explain(job, Reason::Resources, text);
@@ -111,6 +120,36 @@ impl<'a> Pass<'a> {
         if job.tasks_startable < job.tasks {
             self.explain(job, Reason::ArrayTaskLimit, String::new());
         }
+    }
+
+    /// Applies `assoc_limit_stop`: a job that waits for a limit delays others as if it waited for nodes.
+    fn stop_at_limit(&mut self, job: &'a JobView, partition: &'a PartitionView) {
+        let Some(reason) = self.reasons.get(&job.id).map(|it| it.0).filter(|it| it.is_limit())
+        else {
+            return;
+        };
+        // Slurm's main scheduler passes over a job at a limit on jobs or wall time.
+        let is_passed_over =
+            self.backfill.is_none() && self.limit_before_selection(job, partition).is_some();
+        let (demands, started) = (&self.demands(job, partition), self.started.get(&job.id));
+        let started = started.copied().unwrap_or(0);
+        let Ok(bounds) = &self.bounds(job, partition) else { return };
+        if is_passed_over || demands.is_empty() || started >= job.tasks_startable {
+            return;
+        }
+        if self.hints.is_some() {
+            self.halted.insert(partition.conf.name.as_str());
+            return;
+        }
+        // When the limit allows the start is unknown, but it is not before the next job ends.
+        let (now, ends) = (self.snapshot.now, self.snapshot.leaves.iter().map(|it| it.at));
+        self.book_deferred();
+        let from =
+            std::mem::replace(&mut self.planned_from, ends.min().unwrap_or(now + LIMIT_WAIT));
+        self.book_or_block(NodeRequest { job, partition, demands, bounds }, started);
+        self.book_deferred();
+        self.planned_from = from;
+        self.explain_limit(job, reason);
     }
 
     /// Explains an array at its task limit. A dependency takes precedence.

@@ -4,17 +4,29 @@ use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use flurm_base::license::LicenseList;
-use flurm_model::{Cluster, JobSpec, KeptLicenses, License};
+use flurm_model::{Cluster, JobSpec, KeptLicenses, Layers, License};
 
 /// Free count of each license, and the counts held by reservations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Licenses(BTreeMap<String, u32>, KeptLicenses, Time);
+pub struct Licenses(BTreeMap<String, u32>, KeptLicenses, Time, Layers);
 
 impl Licenses {
     /// Reads the cluster's current license usage.
     pub fn of(cluster: &Cluster, now: Time) -> Self {
         let free = |one: License<'_>| (one.name.to_owned(), cluster.free_licenses(one));
-        Self(cluster.licenses().map(free).collect(), cluster.kept_licenses(), now)
+        let layers = cluster.layers();
+        let layered = layers.names().map(|name| (name.to_owned(), u32::MAX));
+        let free = cluster.licenses().map(free).chain(layered).collect();
+        Self(free, cluster.kept_licenses(), now, layers)
+    }
+
+    /// The layers of the hierarchical resources, which are unlimited as licenses.
+    pub(crate) const fn layers(&self) -> &Layers {
+        &self.3
+    }
+
+    pub(crate) const fn layers_mut(&mut self) -> &mut Layers {
+        &mut self.3
     }
 
     /// Selects licenses for a job; `None` if too few are free.

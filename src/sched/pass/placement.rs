@@ -158,6 +158,18 @@ impl<'a> Pass<'a> {
             && self.fenced(&demands, partition, &bounds, Some(VACANT)).iter().any(fits)
     }
 
+    /// Whether the layers of its hierarchical resources have no room for a job that fits otherwise,
+    /// even on idle nodes.
+    pub(super) fn lacks_layers(&self, request: NodeRequest<'a, '_>) -> bool {
+        let Some(limits) = self.licenses.layers().limits(&request.job.spec) else { return false };
+        let fits = |it: &Demand| {
+            place(it, self.vacant.of(self.snapshot), &request.partition.nodes).is_some()
+        };
+        let mut limited = request.last_demand().clone();
+        limited.limit_by_layers(&limits);
+        !fits(&limited) && fits(request.last_demand())
+    }
+
     /// Removes the nodes used by other components of the current hetjob.
     pub(super) fn beside<'n>(&self, some: Cow<'n, [usize]>) -> Cow<'n, [usize]> {
         if self.apart.is_empty() {
@@ -182,12 +194,15 @@ impl<'a> Pass<'a> {
         request: NodeRequest<'a, '_>,
         length: Span,
     ) -> Option<Placed> {
-        let NodeRequest { partition, demands, bounds, .. } = request;
+        let NodeRequest { job, partition, demands, bounds } = request;
         let candidates = self.candidates(partition);
         let name = partition.conf.name.as_str();
         let mut demands =
             self.quotas.beside(partition, self.fenced(demands, partition, bounds, None));
         self.add_overlapping(partition, &mut demands);
+        if let Some(limits) = self.licenses.layers().limits(&job.spec) {
+            demands.to_mut().iter_mut().for_each(|demand| demand.limit_by_layers(&limits));
+        }
         let own = only.filter(|at| candidates.nodes.contains(at));
         let among = if only.is_some() { own.as_slice() } else { &candidates.nodes };
         let allowed = self.beside(within(&self.nodes, bounds, among));

@@ -20,6 +20,8 @@ pub struct Policy {
     pub preemption: VictimRules,
     /// `pack_serial_at_end`: a job with one CPU takes the last node that fits.
     pub packs_serial_at_end: bool,
+    /// `assoc_limit_stop`: a job that waits for an association or QOS limit delays those behind it.
+    pub stops_at_limits: bool,
     /// `bf_learned_times`: predicted run times order and place backfill.
     pub learns_run_times: bool,
     /// `pack_by_end_time`: a job on part of a node joins the jobs that end at about the same time.

@@ -210,6 +210,7 @@ impl<'a> Pass<'a> {
             self.budget.charge_start();
         }
         self.quotas.start(partition, &placed);
+        self.licenses.layers_mut().take(&job.spec, placed.iter().map(|it| self.nodes[it.0].index));
         let user = (job.spec.tenant(), is_tenant_exclusive(job, partition));
         if let Some(backfill) = &mut self.backfill {
             backfill.start(job.id, &placed, length, user);

@@ -1,6 +1,8 @@
 //! Node selection for one job.
 
 pub(crate) mod demand;
+mod filter;
+mod groups;
 pub(crate) mod overlap;
 pub(crate) mod place;
 pub(crate) mod reservations;

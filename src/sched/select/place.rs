@@ -36,6 +36,18 @@ impl Deref for Share {
 /// Places a job on a subset of `candidates`, which are sorted by weight. Returns placements with
 /// their node indices, or `None` if it does not fit.
 pub(crate) fn place(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
+    match &demand.filter {
+        Some(filter) => filter.place(demand, nodes, candidates),
+        None => place_unfiltered(demand, nodes, candidates),
+    }
+}
+
+/// Like [`place`], without the caps of the demand's filter.
+pub(super) fn place_unfiltered(
+    demand: &Demand,
+    nodes: &[NodeView],
+    candidates: &[usize],
+) -> Option<Placed> {
     if !demand.node_counts.is_empty() {
         return place_listed(demand, nodes, candidates);
     }

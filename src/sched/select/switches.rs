@@ -36,14 +36,19 @@ impl Near {
         Some(Self {
             fabric: Arc::clone(fabric),
             number: fabrics.all().position(|other| Arc::ptr_eq(other, fabric))?,
-            segment: if fabric.has_blocks() { spec.requests.segment.into() } else { 0 },
+            segment: if fabric.has_blocks() || fabric.groups().is_some() {
+                spec.requests.segment.into()
+            } else {
+                0
+            },
             flags: spec.requests.bitflags & (SPREAD_SEGMENTS | CONSOLIDATE_SEGMENTS),
             is_exclusive: fabrics.exclusive_for(spec, partition).is_some(),
         })
     }
 
-    pub(crate) fn has_blocks(&self) -> bool {
-        self.fabric.has_blocks()
+    /// Whether a job waits for nodes that are close enough, as in all topologies but a tree.
+    pub(crate) fn is_strict(&self) -> bool {
+        self.fabric.has_blocks() || self.fabric.groups().is_some()
     }
 
     pub(crate) fn locality(&self) -> Locality<'_> {
@@ -85,7 +90,15 @@ pub(crate) fn place(
     nodes: &[NodeView],
     candidates: &[usize],
 ) -> Option<Placed> {
-    let placed = if near.has_blocks() && !demand.tasks_on.is_empty() {
+    if let Some(groups) = near.fabric.groups() {
+        return super::groups::place(
+            (demand, near.segment),
+            (&near.fabric, groups),
+            nodes,
+            candidates,
+        );
+    }
+    let placed = if near.is_strict() && !demand.tasks_on.is_empty() {
         None
     } else if near.is_exclusive && !demand.is_test {
         place_in_idle_blocks(demand, &near.fabric, nodes, candidates)

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use flurm_base::panics::{Place, fault_point};
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Cluster, CoreMap, GresPart, Job, Limit, Node, NodeAllocation, NodeAllocationState, NodeFlags,
-    NodeName, PriorityCalculator, Reason, ReservedParts,
+    Cluster, CoreMap, GresPart, Job, Limit, Node, NodeAllocation, NodeAllocationState, NodeFilters,
+    NodeFlags, NodeName, PriorityCalculator, Reason, ReservedParts,
 };
 
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Snapshot, TopologyPolicy};
@@ -91,6 +91,7 @@ impl Snapshot {
 
     fn with_releases(self, cluster: &Cluster, nodes: &[&Node], running: &[&Job]) -> Self {
         let (now, mut hardware) = (self.now, self);
+        hardware.keep_filters(NodeFilters::of(cluster, nodes, false));
         for partition in &mut hardware.partitions {
             partition.closed = cluster.socket_fences(&partition.conf.name);
         }
@@ -119,11 +120,19 @@ impl Snapshot {
     /// Like [`Self::idle`], restricted to `nodes`, which must be in configuration order.
     pub(crate) fn idle_of(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
         let mut idle = Self::hardware(cluster, now, nodes, Rooms::All);
+        idle.keep_filters(NodeFilters::of(cluster, nodes, true));
         for node in &mut idle.nodes {
             node.usable = true;
             node.vacate();
         }
         idle
+    }
+
+    fn keep_filters(&mut self, filters: Option<NodeFilters>) {
+        let room = self.nodes.first_mut().and_then(|node| node.room.as_mut());
+        if let Some((room, filters)) = room.zip(filters) {
+            Arc::make_mut(room).filters = Some(Arc::new(filters));
+        }
     }
 
     fn hardware(cluster: &Cluster, now: Time, nodes: &[&Node], rooms: Rooms) -> Self {
@@ -187,7 +196,7 @@ impl Snapshot {
 const SAMPLE_NODES_MAX: usize = 32;
 
 /// Added to the weight of nodes that have to boot first: they come after all others.
-const ASLEEP: u32 = 1 << 31;
+pub(crate) const ASLEEP: u32 = 1 << 31;
 /// Added too unless the boot has begun.
 const POWERED_DOWN: u32 = 1 << 30;
 /// The requests for which a node leaves service once it is idle.

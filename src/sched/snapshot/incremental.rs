@@ -31,6 +31,11 @@ impl IncrementalSnapshot {
             [conf.cpus_per_node_max, conf.cpus_per_socket_max] != [Limit::Unlimited; 2]
         };
         let is_local = snapshot.room.ranks.is_off()
+            && snapshot
+                .nodes
+                .first()
+                .and_then(|it| it.room.as_ref())
+                .is_none_or(|it| it.filters.is_none())
             && !cluster.fabrics().all().any(|fabric| fabric.has_blocks())
             && !cluster.partitions().any(|it| has_quota(&it.conf) || it.conf.rows_max() > 1);
         Self {

@@ -85,12 +85,12 @@ impl Snapshot {
         let wait = submit.and_then(|submit| self.near.wait_of(spec, submit));
         let most = wait.filter(|(_, until)| self.now < *until).map(|(count, _)| count);
         let near = self.fabrics().and_then(|fabrics| Near::of(&fabrics, spec, &conf.name));
-        let near = near.filter(|near| near.has_blocks() || asks || !self.near.optional);
+        let near = near.filter(|near| near.is_strict() || asks || !self.near.optional);
         for (demand, near) in demands.iter_mut().zip(near.iter().cycle()) {
             demand.follow(near.clone());
-            demand.switches_max = most.filter(|_| demand.near.is_some() && !near.has_blocks());
+            demand.switches_max = most.filter(|_| demand.near.is_some() && !near.is_strict());
         }
-        demands
+        self.filter_nodes(spec, demands)
     }
 
     /// Future times at which `--switches` waits expire.

@@ -34,13 +34,15 @@ impl Leader {
     pub(super) fn new(site: Site) -> Self {
         let now = Time::from_secs(START_S);
         let import = Import::new(now, site.config.clone(), None).expect("a valid configuration");
-        let cluster = import.finish(site.conf.jobs.first_id).expect("a first state");
+        let mut cluster = import.finish(site.conf.jobs.first_id).expect("a first state");
+        let command = Command::OfCluster { at: now, act: flurm_model::ClusterAct::PurgeExpired };
+        cluster.apply(&command.with(flurm_model::Addition::Settings(site.details.clone())));
         let limit = RateLimit::parse(&site.conf.slurmctld_parameters).expect("a valid rate limit");
         let (limiter, nodes) = (limit.map(RateLimiter::new), site.conf.nodes.clone());
         let mut leader =
             Self { site, cluster, now, limiter, stalled: Vec::new(), orders: String::new() };
         for node in nodes {
-            if !matches!(node.state, NodeState::Cloud | NodeState::Future) {
+            if !matches!(node.state, NodeState::Cloud | NodeState::Future | NodeState::External) {
                 leader.register(&node.name, &[]);
             }
         }

@@ -14,6 +14,7 @@ pub(super) fn uid(name: &str) -> u32 {
 }
 
 pub(super) struct Site {
+    pub(super) details: flurm_model::SettingDetails,
     pub(super) conf: Conf,
     pub(super) config: Config,
     gres: GresConf,
@@ -36,7 +37,8 @@ fn slurm_conf(case: &Case) -> String {
 impl Site {
     pub(super) fn of(case: &Case) -> Self {
         let load = |name: &str| -> Result<String, String> { Ok(case.file(name).to_owned()) };
-        let conf = flurm_conf::parse(&|_| Ok(slurm_conf(case)), "slurm.conf").expect("slurm.conf");
+        let (conf, more) = flurm_conf::parse_with_details(&|_| Ok(slurm_conf(case)), "slurm.conf")
+            .expect("slurm.conf");
         let flurm = FlurmConf::parse(&load, "flurm.conf", &conf).expect("flurm.conf");
         let mut config = flurm_ctld::cluster_config(&conf, 0);
         let topologies = match case.file("topology.yaml") {
@@ -46,7 +48,11 @@ impl Site {
             "" => Topologies::without_file(&conf),
             _ => Topologies::parse_yaml(&load, "topology.yaml", &conf),
         };
-        flurm_ctld::topology_names::configure(&mut config, &conf, &topologies.expect("topologies"));
+        let topologies = topologies.expect("topologies");
+        flurm_ctld::topology_names::configure(&mut config, &conf, &topologies);
+        let mut details = flurm_ctld::setting_details(&conf, &more, &topologies);
+        let resources = flurm_conf::ResourcesConf::parse(&load, "resources.yaml", &conf);
+        details.resources = resources.expect("resources.yaml").resources;
         let settings = &mut config.settings;
         flurm_ctld::add_flurm_settings(settings, &flurm);
         settings.recording = flurm_ctld::accounting::recording(&conf, &flurm);
@@ -58,7 +64,7 @@ impl Site {
         }
         let gres = GresConf::parse(&load, "gres.conf").expect("gres.conf");
         let cgroup = CgroupConf::parse(&load, "cgroup.conf").expect("cgroup.conf");
-        Self { conf, config, gres, cgroup }
+        Self { details, conf, config, gres, cgroup }
     }
 
     pub(super) fn node(&self, name: &str) -> (&NodeConf, NodeGres) {

@@ -63,6 +63,11 @@ fn filters_of_the_controller_spare_other_jobs() {
         assert_eq!(tasks().lines().count(), 1001, "the request names too many tasks");
         cancel(&[&format!("{array}_[0-600]"), &format!("{array}_[500-999]")]).ok();
         assert_eq!(tasks(), "1000\n");
+        let het = client.sbatch(&["--hold", "-Jkept", ":", "--hold", "-Jgone"], "true").to_string();
+        cancel(&["--name=gone"]).ok();
+        let states = client.run("squeue", &["-h", "-tall", "-Si", "-o%j %T", "-j", &het]).ok();
+        assert_eq!(states, "kept PENDING\ngone CANCELLED\n");
+        cancel(&[&het]).ok();
         // More records than the leader commits together.
         let array = client.sbatch(&["--hold", "--array=0-599"], "true");
         client.run("scontrol", &["update", &format!("JobId={array}_[0-598]"), "Comment=own"]).ok();

@@ -57,7 +57,9 @@ fn scontrol_creates_cloud_nodes() {
     let cluster = cluster();
     let root = cluster.client();
     let now = root.run("scontrol", &["create", "NodeName=f1", "CPUs=4"]);
-    assert!(now.err.contains("Only State=FUTURE and State=CLOUD allowed"), "{now:?}");
+    // Older releases of Slurm have no external nodes.
+    let states = if against_slurm() { "FUTURE" } else { "FUTURE, CLOUD, or EXTERNAL allowed" };
+    assert!(now.err.contains(&format!("Only State={states}")), "{now:?}");
     root.run("scontrol", &["create", "NodeName=f1", "CPUs=4", "State=CLOUD"]).ok();
     let state = root.node("f1").get("State").to_owned();
     assert!(state.contains("CLOUD") && state.contains("POWERED_DOWN"), "{state}");

@@ -3,7 +3,7 @@
 use flurm_tests::conf::{against_slurm, slurm_release};
 use flurm_tests::{Client, Cluster, ClusterSpec, Release, skip};
 
-use crate::{alice, ended};
+use crate::{alice, ended, reaches};
 
 /// A fat tree as the default, and blocks.
 const TOPOLOGIES: &str = "\
@@ -34,6 +34,13 @@ const FABRIC: [&str; 4] = [
     "SwitchName=s1 Level=0 LinkSpeed=0 Nodes=n[2-3]",
 ];
 
+/// What Slurm prints for `scontrol show topoconf`, with each run of white space as one blank.
+const CONFIGURATION: &str = "%YAML 1.1 --- - topology: fabric cluster_default: true block: {} \
+    flat: {} ring: {} torus3d: {} tree: switches: - switch: t0 children: s[0-1] nodes: \
+    - switch: t1 children: s[0-1] nodes: - switch: s0 children: nodes: n1 - switch: s1 children: \
+    nodes: n[2-3] - topology: racks cluster_default: false block: block_sizes: - 2 blocks: \
+    - block: b1 nodes: n[1-2] flat: {} ring: {} torus3d: {} tree: {} ...";
+
 fn start(shape: ClusterSpec) -> Cluster {
     Cluster::prepared(&shape.nodes(3), |dir| {
         std::fs::write(dir.join("topology.yaml"), TOPOLOGIES).unwrap();
@@ -56,6 +63,16 @@ fn the_default_topology_places_jobs_and_all_are_shown() {
     assert_eq!(shown(&client, &[]), FABRIC);
     assert_eq!(shown(&client, &["fabric"]), FABRIC);
     assert_eq!(shown(&client, &["racks"]), ["BlockName=b1 BlockIndex=0 Nodes=n[1-2] BlockSize=2"]);
+    let configuration = client.run("scontrol", &["show", "topoconf"]).ok();
+    assert_eq!(Vec::from_iter(configuration.split_whitespace()).join(" "), CONFIGURATION);
+    let id = client.sbatch(&["-N2", "--mem=100"], "sleep 600");
+    reaches(&client, id, "RUNNING");
+    assert_eq!(
+        client.run("scontrol", &["show", "resources", &id.to_string()]).ok(),
+        "Node=n2 AbstractCores=0x1 Memory=100\nNode=n3 AbstractCores=0x1 Memory=100\n"
+    );
+    client.run("scancel", &[&id.to_string()]).ok();
+    cluster.wait_idle();
     let id = client.sbatch(&["-N2", "-o", "where"], "echo $SLURM_TOPOLOGY_ADDR");
     assert_eq!(ended(&client, id).get("NodeList"), "n[2-3]");
     let address = std::fs::read_to_string(cluster.work().join("where")).unwrap();

@@ -138,8 +138,15 @@ impl<'m, 'h> Start<'m, 'h> {
         let are_changed = self.follows(|it| matches!(it, Message::RequestUpdateNode(it) if it.features.is_some() || it.features_act.is_some()));
         let is_plain = !features.is_empty() && !features.contains(['[', '(', '*', '&', ',']);
         if is_plain && self.keeps("features prefer") && desc.prefer.is_none() && !are_changed {
+            // The workload `filter_nodes` checks changeable features on the node itself.
+            let is_changeable = |name| {
+                !site.options.text("NodeFeaturesPlugins").is_empty()
+                    && !site.nodes.iter().any(|node| node.options.has("Features", name))
+            };
             let has = |node: &usize| {
-                features.split('|').any(|it| site.nodes[*node].options.has("Features", it))
+                let is_met =
+                    |it| site.nodes[*node].options.has("Features", it) || is_changeable(it);
+                features.split('|').any(is_met)
             };
             ensure!(nodes.iter().all(has), "it has a node without the feature {features}");
         }

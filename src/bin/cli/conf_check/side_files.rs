@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use flurm_conf::key::Key;
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, DbdConf, Detect, Diagnostic, GresConf, Loader, MpiConf, NodeConf,
-    OciConf, SLURMDBD_KEYS, Severity, Topologies, associations, table,
+    BurstConf, CgroupConf, Conf, DbdConf, Detect, Diagnostic, GresConf, HelpersConf, Loader,
+    MpiConf, NodeConf, OciConf, ResourcesConf, SLURMDBD_KEYS, Severity, Topologies, associations,
+    table,
 };
 use flurm_node::launch::NodeGres;
 
@@ -174,12 +175,17 @@ pub(super) const SIDE_FILES: &[SideFile] = &[
         validate: |site, path| node_plugins::job_container(site.load, site.conf, path),
     },
     SideFile::unread("acct_gather.conf"),
-    SideFile::unread("helpers.conf"),
+    SideFile {
+        name: "helpers.conf",
+        need: |site| Need::required_if(HelpersConf::is_used(site.conf), "NodeFeaturesPlugins"),
+        keys: Some(flurm_conf::HELPERS_KEYS),
+        validate: |site, path| all(HelpersConf::parse(site.load, path), |conf| conf.warnings),
+    },
     SideFile::optional("mpi.conf", Some(table::MPI), |site, path| {
         all(MpiConf::parse(site.load, path), |conf| conf.warnings)
     }),
-    SideFile::optional("resources.yaml", None, |_, path| {
-        vec![about(path, Severity::Warning, "is not enforced")]
+    SideFile::optional("resources.yaml", None, |site, path| {
+        all(ResourcesConf::parse(site.load, path, site.conf), |conf| conf.warnings)
     }),
 ];
 

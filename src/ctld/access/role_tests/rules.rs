@@ -38,7 +38,7 @@ const LOCAL: &str = "PING CONTROL_STATUS BUILD_INFO CONFIG AUTH_TOKEN SHUTDOWN T
 const CASES: &[(&str, u32, &str)] = &[
     (EVERYONE, 0, "PING CONTROL_STATUS BUILD_INFO CONFIG STATS_INFO LICENSE_INFO TOPO_INFO"),
     (EVERYONE, 0, "FED_INFO FRONT_END_INFO TRIGGER_GET BURST_BUFFER_STATUS"),
-    (EVERYONE, 0, "JOB_READY JOB_END_TIME NODE_ALIAS_ADDRS"),
+    (EVERYONE, 0, "JOB_READY JOB_END_TIME NODE_ALIAS_ADDRS TOPO_CONFIG"),
     ("ocPASR", OMITTED, "JOB_INFO JOB_USER_INFO JOB_STATE PRIORITY_FACTORS BURST_BUFFER_INFO"),
     ("ocPASR", OMITTED, "JOB_STEP_INFO SHARE_INFO ASSOC_MGR_INFO"),
     ("ocPASR", INVALID_JOB, "JOB_INFO_SINGLE"),
@@ -47,6 +47,7 @@ const CASES: &[(&str, u32, &str)] = &[
     ("ocPASR", INVALID_USER, "UPDATE_JOB UPDATE_JOB_STEP"),
     ("oPASR", OMITTED, "RESERVATION_INFO"),
     ("oPASR", DENIED, "TOP_JOB"),
+    ("oPASR", INVALID_USER, "RESOURCE_LAYOUT"),
     ("oPASR", INVALID_USER, "BATCH_SCRIPT CRONTAB UPDATE_RESERVATION DELETE_RESERVATION"),
     ("oSR", INVALID_USER, "SUBMIT_BATCH_JOB SUBMIT_BATCH_HET_JOB RESOURCE_ALLOCATION"),
     ("oSR", INVALID_USER, "HET_JOB_ALLOCATION JOB_WILL_RUN UPDATE_CRONTAB AUTH_TOKEN"),
@@ -189,7 +190,10 @@ fn message(request: i32) -> Message {
         M::RequestStepLayout(it) => *it = step,
         M::RequestJobStepInfo(it) => it.step_id = StepId::job(0),
         M::RequestJobUserInfo(it) => it.user_id = OWNER,
-        M::RequestJobInfoSingle(it) | M::RequestBatchScript(it) | M::RequestJobReady(it) => {
+        M::RequestJobInfoSingle(it)
+        | M::RequestBatchScript(it)
+        | M::RequestResourceLayout(it)
+        | M::RequestJobReady(it) => {
             it.job = job;
         }
         M::RequestJobAllocationInfo(it)

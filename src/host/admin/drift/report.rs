@@ -16,8 +16,10 @@ use crate::setup::Files;
 use crate::{Role, Setup, configless};
 
 /// The files beside slurm.conf that a report depends on.
-const SIDE_FILES: [&str; 6] = [
+const SIDE_FILES: [&str; 8] = [
     "flurm.conf",
+    "helpers.conf",
+    "resources.yaml",
     "associations.conf",
     "topology.conf",
     "topology.yaml",

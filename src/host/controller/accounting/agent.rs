@@ -112,6 +112,7 @@ impl<E: Env> Agent<'_, E> {
                 match Client::open(setup.env(), &setup.storage_auth(), addr, release, own).await {
                     Ok(client) => {
                         self.release = client.release;
+                        client.keep_alive(&conf);
                         return Ok(client);
                     }
                     Err(cause @ OpenError::Refused(_)) => error = error.or(Some(cause)),

@@ -138,8 +138,9 @@ impl<E: Env> Pinger<E> {
         let controller = self.controller.clone();
         let select = move |cluster: &Cluster| {
             let lane_of = |node: &Node| Lane::of(node, &controller.health().lock());
-            let nodes =
-                cluster.nodes().filter(|node| node.base != NodeBase::Future && !node.is_away());
+            let nodes = cluster.nodes().filter(|node| {
+                node.base != NodeBase::Future && !node.is_away() && !node.is_external()
+            });
             let nodes = nodes.filter(|node| lane.is_none_or(|lane| lane == lane_of(node)));
             let is_known = |node: &Node| !cluster.awaits_registration(&node.conf.name);
             let entry =

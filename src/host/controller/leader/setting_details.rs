@@ -1,5 +1,5 @@
-//! Commits the [`flurm_model::SettingDetails`] of the configuration in force. They follow it in an entry of their own,
-//! so that a cluster also gets them after an import or the finalization of an upgrade.
+//! Commits the [`flurm_model::SettingDetails`] of the configuration in force. A reconfiguration carries them,
+//! but a new cluster, an import and the finalization of an upgrade need an entry of their own.
 
 use flurm_model::{Addition, ClusterAct, Command};
 use flurm_rt::{Clock, Env};
@@ -21,7 +21,7 @@ impl SettingDetailsTask {
         }
         let (setup, at) = (controller.setup(), controller.env().clock().wall());
         let files = setup.files();
-        let details = flurm_ctld::setting_details(&files.conf);
+        let details = flurm_model::SettingDetails::clone(&files.setting_details);
         let differs = *controller.locked().cluster().setting_details() != details;
         let command = Command::OfCluster { at, act: ClusterAct::PurgeExpired };
         let command = command.with(Addition::Settings(details));

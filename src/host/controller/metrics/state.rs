@@ -13,7 +13,7 @@ const NODE_STATES: [(&str, NodeTest); 6] = [
     ("down", Node::is_down),
     ("drain", Node::is_barred),
     ("powered_down", Node::is_away),
-    ("not_responding", |node| !node.is_responding()),
+    ("not_responding", |node| !node.is_responding() && !node.is_external()),
     ("up", |_| true),
 ];
 

@@ -113,6 +113,10 @@ impl Inputs {
             let (name, files) = (query.name.as_deref(), (conf, &*self.files.topologies));
             return Action::Reply(topology_names::show(name, release, files, cluster, now));
         }
+        if matches!(message, Message::RequestTopoConfig) {
+            let files = (conf, &*self.files.topologies);
+            return Action::Reply(flurm_ctld::show_topology_config(files, cluster));
+        }
         let timeout = conf.times.batch_start_timeout;
         let report =
             flurm_ctld::slurmd::with_attempts(message, release.version(), cluster, now, timeout);

@@ -24,6 +24,7 @@ struct Checkpoint {
     run_times: crate::run_times::RunTimes,
     submitted_requests: imbl::OrdMap<JobId, crate::shape::request::SubmittedRequest>,
     details: imbl::OrdMap<JobId, crate::job::details::Details>,
+    node_details: imbl::OrdMap<NodeName, crate::node::details::NodeDetails>,
     events: usize,
 }
 
@@ -404,6 +405,7 @@ impl Cluster {
             run_times: self.run_times.clone(),
             submitted_requests: self.submitted_requests.clone(),
             details: self.job_details.clone(),
+            node_details: self.node_details.clone(),
             events: events.len(),
         }
     }
@@ -412,6 +414,7 @@ impl Cluster {
         let at = cx.at;
         flurm_base::sometimes!("a start of several components was taken back");
         for saved in before.jobs {
+            self.layer_charges.remove(&saved.id);
             self.change_job(at, saved.id, |job, _| *job = saved);
         }
         for (id, saved) in before.steps {
@@ -424,9 +427,17 @@ impl Cluster {
         if self.version() >= CLUSTER_VERSION_DETAILS {
             self.run_times = before.run_times;
             self.job_details = before.details;
+            self.node_details = before.node_details;
             self.submitted_requests = before.submitted_requests;
         }
         cx.events.truncate(before.events);
+    }
+}
+
+impl Context<'_> {
+    /// Whether the command cancels one pending component.
+    pub(crate) const fn is_for_component(&self) -> bool {
+        matches!(self.addition, Some(crate::Addition::Component))
     }
 }
 

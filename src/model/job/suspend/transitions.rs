@@ -155,6 +155,11 @@ impl Cluster {
             resume: job.base == JobBase::Running,
             sequence: suspension.sequence,
         };
-        suspension.untold.iter().filter(|node| held(node) && !early(node)).map(order).collect()
+        suspension
+            .untold
+            .iter()
+            .filter(|node| held(node) && !early(node) && !self.is_external(node))
+            .map(order)
+            .collect()
     }
 }

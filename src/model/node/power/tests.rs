@@ -147,7 +147,7 @@ fn an_idle_node_powers_down_and_a_job_powers_it_up() {
 #[test]
 fn a_job_whose_node_fails_to_boot_runs_the_epilog_on_the_others() {
     let mut fixture = with_power_saving(2);
-    let details = crate::SettingDetails { has_epilog: true };
+    let details = crate::SettingDetails { has_epilog: true, ..Default::default() };
     let command = Command::OfCluster { at: fixture.now, act: crate::ClusterAct::PurgeExpired };
     fixture.apply(&command.with(crate::Addition::Settings(details)));
     fixture.operator("n2", NodeStateChange::PowerDown);

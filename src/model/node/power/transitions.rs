@@ -51,11 +51,14 @@ impl Cluster {
         due
     }
 
-    /// Whether the cluster or any partition has a finite `SuspendTime`.
+    /// Whether the cluster, a partition or a node has a finite `SuspendTime`.
     fn suspends_idle(&self) -> bool {
         let finite = |time: Limit| time != Limit::Unlimited;
         let own = |partition: &crate::Partition| partition.conf.suspend_time_s.is_some_and(finite);
-        finite(self.settings.power.suspend_time_s) || self.partitions.values().any(own)
+        finite(self.settings.power.suspend_time_s)
+            || self.partitions.values().any(own)
+            || self.setting_details.suspend_times.values().copied().any(finite)
+            || self.node_details.values().filter_map(|it| it.suspend_time_s).any(finite)
     }
 
     /// Nodes that have been idle or DOWN for their `SuspendTime` and are not excluded.
@@ -112,7 +115,8 @@ impl Cluster {
 
     /// A node's effective `SuspendTime` in seconds.
     pub fn suspend_time(&self, name: &NodeName) -> Limit {
-        let own = self.partition_override(name, |conf| conf.suspend_time_s);
+        let of_partitions = || self.partition_override(name, |conf| conf.suspend_time_s);
+        let own = self.own_suspend_time(name).or_else(of_partitions);
         own.unwrap_or(self.settings.power.suspend_time_s)
     }
 
@@ -140,7 +144,7 @@ impl Cluster {
 
     /// Whether a job needs a node to be up. A lost node cannot terminate its jobs, so those do not
     /// count.
-    fn is_needed(&self, node: &Node) -> bool {
+    pub(crate) fn is_needed(&self, node: &Node) -> bool {
         let name = &node.conf.name;
         let holds = |job: &crate::Job| {
             let share = job.allocation.as_ref().and_then(|all| all.share(name));
@@ -160,7 +164,7 @@ impl Cluster {
         let busy = self.is_busy(node);
         let blind = flurm_base::planted::is("model_powers_down_busy_nodes");
         let changes = node.is_away() || node.flags.has(NodeFlags::REBOOT_REQUESTED);
-        known && (!busy || blind) && !changes && !node.removed
+        known && (!busy || blind) && !changes && !node.removed && !node.is_external()
     }
 
     /// The transition due for a node, other than powering down after `SuspendTime`.
@@ -234,6 +238,9 @@ impl Cluster {
             flurm_base::sometimes!("a node did not boot in time");
             self.fail_jobs_on(cx, name);
         }
+        if matches!(step, PowerStep::Asleep | PowerStep::Late) {
+            self.forget_changed_features(cx, name);
+        }
     }
 
     /// Ends CONFIGURING for the node's jobs whose nodes have all booted.
@@ -286,7 +293,7 @@ impl Cluster {
         }
         let reboots = NodeFlags::REBOOT_REQUESTED | NodeFlags::REBOOT_ISSUED;
         let leaves = NodeFlags::POWER_DOWN | NodeFlags::POWERING_DOWN | NodeFlags::POWERED_DOWN;
-        node.flags.0 & (reboots | leaves) != 0
+        node.flags.0 & (reboots | leaves | NodeFlags::EXTERNAL) != 0
     }
 
     /// Orders for outstanding power programs, grouping nodes by program and due time.

@@ -3,6 +3,7 @@
 //! A job keeps its licenses until all its nodes are freed, even while suspended or after the
 //! configured count is reduced.
 
+pub(crate) mod hierarchical;
 mod names;
 #[cfg(test)]
 mod tests;
@@ -78,6 +79,17 @@ impl Cluster {
             return refuse(format!("{text} is not a list of licenses"));
         };
         for (name, count) in &list.items {
+            if let Some(resource) = self.hierarchical_resource(name) {
+                if list.any {
+                    return refuse(format!(
+                        "the hierarchical resource {name} cannot be an alternative"
+                    ));
+                }
+                if resource.layers.iter().all(|layer| layer.count < *count) {
+                    return refuse(format!("no layer of {name} has {count}"));
+                }
+                continue;
+            }
             match self.settings.licenses.iter().find(|(known, _)| known == name) {
                 None => return refuse(format!("unknown license {name}")),
                 Some((_, total)) if count > total => {
@@ -119,7 +131,8 @@ impl Cluster {
         let kept = |name: &str| crate::licenses_kept_from(&kept, &job.spec, at, name);
         let free = |one: License<'_>| self.free_licenses(one);
         let free = self.licenses().map(|one| (one.name, free(one).saturating_sub(kept(one.name))));
-        let free: std::collections::BTreeMap<&str, u32> = free.collect();
+        let layered = self.setting_details.resources.iter().map(|it| (&*it.name, u32::MAX));
+        let free: std::collections::BTreeMap<&str, u32> = free.chain(layered).collect();
         choose(&job.spec, |name| free.get(name).copied())
     }
 }

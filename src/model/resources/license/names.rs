@@ -13,6 +13,7 @@ impl Cluster {
     pub fn remote_license(&self, name: &str) -> Option<String> {
         if !self.settings.programs.has(prolog_flags::REMOTE_FUZZY_MATCH)
             || self.settings.licenses.iter().any(|(known, _)| known == name)
+            || self.hierarchical_resource(name).is_some()
         {
             return None;
         }
@@ -22,8 +23,10 @@ impl Cluster {
         matches.next().filter(|_| matches.next().is_none())
     }
 
-    /// Rewrites a request with the full names of [remote licenses](Self::remote_license).
+    /// Rewrites a request with the full names of [remote licenses](Self::remote_license), and the
+    /// values of the variables of hierarchical resources.
     pub fn complete_license_names(&self, request: &mut Option<String>) {
+        request.iter_mut().for_each(|request| self.expand_resource_variables(request));
         let is_on = self.settings.programs.has(prolog_flags::REMOTE_FUZZY_MATCH);
         let Some(list) = request.as_deref().filter(|_| is_on).and_then(LicenseList::parse) else {
             return;
@@ -37,6 +40,13 @@ impl Cluster {
             } else {
                 ";"
             }));
+        }
+    }
+
+    pub(crate) fn hold_all_for_invalid_licenses(&mut self, cx: &mut Context<'_>) {
+        let licensed = self.pending().filter(|job| job.spec.requests.licenses.is_some());
+        for id in Vec::from_iter(licensed.map(|job| job.id)) {
+            self.hold_for_invalid_licenses(cx, id);
         }
     }
 

@@ -67,7 +67,7 @@ fn a_job_in_its_prolog_fails_with_a_node_and_runs_no_node_epilog() {
     let mut config = config(2);
     config.settings.programs.prolog = true;
     fixture.configure(config);
-    let details = crate::SettingDetails { has_epilog: true };
+    let details = crate::SettingDetails { has_epilog: true, ..Default::default() };
     let command = Command::OfCluster { at: fixture.now, act: crate::ClusterAct::PurgeExpired };
     fixture.apply(&command.with(crate::Addition::Settings(details)));
     let size = crate::Size { nodes_min: 2, cpus_min: 2, ..spec().size };

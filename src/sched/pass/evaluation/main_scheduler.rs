@@ -127,7 +127,8 @@ impl<'a> Evaluator<'_, 'a> {
             walk.withhold(&required);
             return false;
         }
-        if failure != Failure::Busy {
+        let stops = failure == Failure::Limit && self.pass.policy.stops_at_limits;
+        if failure != Failure::Busy && !stops {
             return false;
         }
         walk.reservations.extend(entry.reservation.map(|own| own.name.as_str()));

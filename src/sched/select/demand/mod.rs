@@ -61,6 +61,7 @@ pub(crate) struct Demand {
     pub(crate) candidates: BTreeSet<NodeName>,
     /// Feature constraint.
     pub(crate) constraint: Constraint,
+    pub(super) filter: Option<Arc<super::filter::Filter>>,
     cpus_per_node_max: Limit,
     tmp_disk_mb: u32,
     /// Maximum jobs per CPU, including this one.
@@ -183,6 +184,7 @@ impl Demand {
             contiguous: spec.contiguous,
             excluded: spec.nodes_excluded.iter().cloned().collect(),
             constraint,
+            filter: None,
             cpus_per_node_max: conf.cpus_per_node_max,
             tmp_disk_mb: size.tmp_disk_mb,
             rows: conf.rows(spec),
@@ -204,14 +206,14 @@ impl Demand {
         }
     }
 
-    /// Lets `near` decide the placement. Blocks override every other order of nodes, and a tree none.
+    /// Lets `near` decide the placement. A tree overrides no other order of nodes, and the other topologies every one.
     pub(crate) fn follow(&mut self, near: Near) {
-        if near.has_blocks() {
+        if near.is_strict() {
             (self.spreads, self.least_loaded, self.contiguous) = (false, false, false);
             self.nodes_wanted = self.nodes_min;
         }
         if !(self.spreads || self.least_loaded || self.contiguous)
-            && (near.has_blocks() || self.tasks_on.is_empty())
+            && (near.is_strict() || self.tasks_on.is_empty())
         {
             self.near = Some(near);
         }
@@ -245,10 +247,12 @@ impl Demand {
             || self.spreads
             || self.needs.overcommit
             || self.switches_max.is_some()
-            || self.near.as_ref().is_some_and(Near::has_blocks);
+            || self.near.as_ref().is_some_and(Near::is_strict);
         let together = !self.constraint.same.is_empty() || !self.constraint.counts.is_empty();
-        let particular =
-            !self.needs.gres.is_empty() || self.is_particular || !self.required.is_empty();
+        let particular = !self.needs.gres.is_empty()
+            || self.is_particular
+            || !self.required.is_empty()
+            || self.filter.is_some();
         if picks || together || particular || self.nodes_wanted != self.nodes_min {
             return (self.clone(), Amount { units: 0, memory_mb: 0 });
         }
@@ -266,7 +270,7 @@ impl Demand {
     /// Applies `pack_serial_at_end`, unless another rule orders the nodes.
     pub(crate) fn pack_serial_at_end(&mut self) {
         let is_ordered =
-            self.spreads || self.least_loaded || self.near.as_ref().is_some_and(Near::has_blocks);
+            self.spreads || self.least_loaded || self.near.as_ref().is_some_and(Near::is_strict);
         self.from_end = self.needs.cpus == 1 && self.nodes_wanted == 1 && !is_ordered;
     }
 
@@ -280,20 +284,28 @@ impl Demand {
     pub(crate) fn filters_nodes(&self) -> bool {
         let shape = [self.needs.sockets, self.needs.cores_per_socket, self.needs.threads_per_core];
         self.constraint.each.is_some()
+            || self.filter.is_some()
             || shape.iter().any(|least| *least > 0)
             || self.tmp_disk_mb > 0
             || !self.excluded.is_empty()
             || !self.candidates.is_empty()
     }
 
+    /// Whether the job would change the node's features.
+    #[inline]
+    fn changes(&self, node: &NodeView) -> bool {
+        self.filter.as_ref().is_some_and(|filter| filter.changes(node))
+    }
+
     /// Whether the node meets the static requirements, regardless of usage.
     pub(crate) fn suits(&self, node: &NodeView) -> bool {
         let each = self.constraint.each.as_ref();
-        let features = each.is_none_or(|each| each.met_by(&node.features));
+        let features = each.is_none_or(|each| each.met_by(&node.features)) || self.changes(node);
         let shape = node.sockets >= self.needs.sockets.into()
             && node.cores_per_socket >= self.needs.cores_per_socket.into()
             && node.threads_per_core >= self.needs.threads_per_core.into();
         features
+            && self.filter.as_ref().is_none_or(|filter| filter.allows(node))
             && shape
             && node.tmp_disk_mb >= self.tmp_disk_mb
             && !self.excluded.contains(&node.name)

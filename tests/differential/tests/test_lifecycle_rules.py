@@ -547,13 +547,6 @@ _CASES = {
         "sacct/J1#2 State=NODE_FAIL FailedNode=n1",
         (("boot n1", "boot n2"), ("PENDING", "RUNNING")),
     ),
-    "cancelled-pending-component": _Case(
-        "job/id(J1+1) JobState=PENDING",
-        "bob: scancel --ctld J1+1",
-        "job/id(J1+1) JobState=CANCELLED",
-        "job/id(J1+1) JobState=PENDING",
-        ((" --ctld", ""), ("PENDING", "RUNNING")),
-    ),
     "status-of-hung-up-salloc": _Case(
         "",
         "bob: kill J1 HUP",

@@ -66,13 +66,6 @@ def _is_purged_component(at: Moment, found: Difference) -> bool:
     return is_purged and leader.get("JobState") in ACTIVE
 
 
-def _is_cancelled_pending_component(at: Moment, found: Difference) -> bool:
-    states = [it.get("JobState") for it in at.after.of("job", found.record)]
-    was_pending = at.before.of("job", found.record)[0].get("JobState") == "PENDING"
-    is_named = at.runs(rf"scancel .*--ctld {job_in(found.record)}\+1$") and "+" in found.record
-    return bool(is_named) and was_pending and states == ["CANCELLED", "PENDING"]
-
-
 def _is_component_without_leader(at: Moment, found: Difference) -> bool:
     has_ended = at.after.of("job", job_in(found.record))[0].get("JobState") not in ACTIVE
     is_down = at.runs("State=(DOWN|POWER_DOWN_FORCE)|: boot ")
@@ -133,13 +126,6 @@ RULES = (
         "A later component of a heterogeneous job ends before the first",
         r"job\.exists",
         _is_purged_component,
-    ),
-    Rule(
-        "cancelled-pending-component",
-        "`scancel --ctld` with a filter that matches one later component of a pending hetjob",
-        r"job\.JobState",
-        _is_cancelled_pending_component,
-        ends=True,
     ),
     Rule(
         "component-without-leader",

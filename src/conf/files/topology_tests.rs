@@ -62,7 +62,8 @@ fn what_is_not_enforced_is_reported() {
     );
     let ring = "- topology: r\n  ring:\n    rings: [{ring: a, nodes: n1}]\n  colour: red";
     let found = warnings(ring, "");
-    assert!(matches!(&found[..], [only] if only.starts_with("is ignored")), "{found:?}");
+    assert!(found[0].starts_with("is ignored"), "{found:?}");
+    assert_eq!(found[1..], ["r does not connect n[2-4]: no job can span them"]);
 }
 
 #[test]

@@ -170,6 +170,7 @@ pub const KNOWN: &[&str] = &[
     "an accounting store copied the tables of a peer",
     "an accounting store failed",
     "an allocation was committed together with its start",
+    "an asynchronous step was queued",
     "an attempt was ended before its step daemon had started",
     "an attempt was ended while its last step was cleared away",
     "an attempt was gone before the order to end it was answered",

@@ -174,6 +174,11 @@ pub trait ClientApi: Send {
         Box::pin(async { vec![Response::Refused(0); wanted.len()] })
     }
 
+    /// Runs swait, and returns whether it has succeeded within `patience`.
+    fn wait_for_steps(&mut self, _job: u32, _patience: Nanos) -> ClientFuture<'_, bool> {
+        Box::pin(async { false })
+    }
+
     /// Sends a file to the node of a one-node job. A system without allocations refuses.
     fn broadcast<'a>(&'a mut self, _job: u32, _path: &'a str) -> ClientFuture<'a, Response<()>> {
         Box::pin(async { Response::Refused(0) })

@@ -522,6 +522,11 @@ impl<E: Env> ClientApi for SlurmClient<E> {
         })
     }
 
+    fn wait_for_steps(&mut self, job: u32, patience: Nanos) -> ClientFuture<'_, bool> {
+        let waited = E::Rt::timeout(Duration::from_nanos(patience), self.swait(job));
+        Box::pin(async { matches!(waited.await, Ok(Some(()))) })
+    }
+
     fn run_steps<'a>(
         &'a mut self,
         wanted: &'a [StepRequest],

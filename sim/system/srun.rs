@@ -12,9 +12,9 @@ use flurm_rt::{Addr, AsyncRuntime, Env, Listener, Net};
 use flurm_wire::io_channel::{
     self, ALL_TASKS, HEADER_BYTES, Header, INIT_LENGTH_BYTES, Introduction, Stream,
 };
-use flurm_wire::messages::{JobStepKill, StepComplete};
+use flurm_wire::messages::{JobAllocInfo, JobStepKill, StepComplete, StepsDrainedSubscribe};
 use flurm_wire::records::{LaunchTasks, NodeTasks, StepCreate, StepCreated, StepLayout};
-use flurm_wire::{Errno, Message, NO_VAL, NO_VAL16, StepId};
+use flurm_wire::{Errno, JobRef, Message, NO_VAL, NO_VAL16, StepId};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::client::{Response, StepRequest, StepResult};
@@ -46,6 +46,7 @@ struct Received {
     exits: BTreeMap<u32, u32>,
     bytes: BTreeMap<u32, u64>,
     whole: BTreeSet<u32>,
+    is_drained: bool,
     over: bool,
 }
 
@@ -115,6 +116,7 @@ async fn receive_messages<E: Env>(mut listener: ListenerOf<E>, received: Shared)
             Some(Message::ResponseLaunchTasks(answer)) => {
                 with(&received, |received| received.launched.extend(answer.node_name));
             }
+            Some(Message::SrunStepsDrained) => with(&received, |it| it.is_drained = true),
             Some(Message::MessageTaskExit(exit)) => with(&received, |received| {
                 received.exits.extend(exit.task_ids.iter().map(|task| (*task, exit.return_code)));
             }),
@@ -300,6 +302,35 @@ impl<E: Env> SlurmClient<E> {
             bytes: received.bytes.clone(),
             whole: received.whole.clone(),
         }))
+    }
+
+    /// Waits until a job has no steps. Unlike swait, it repeats a request that fails.
+    pub(super) async fn swait(&mut self, job: u32) -> Option<()> {
+        let listeners = Listeners::open(&self.env.clone()).await?;
+        let query = JobAllocInfo { job: JobRef::job(job), req_cluster: None };
+        let subscribe = Message::RequestStepsDrainedSubscribe(StepsDrainedSubscribe {
+            host: Some(self.env.hostname()),
+            port: listeners.messages,
+            step_id: StepId::job(job),
+            tls_cert: None,
+        });
+        loop {
+            let reply = self.ask(&Message::RequestJobAllocationInfo(query.clone())).await;
+            if let Some(Message::ResponseJobAllocationInfo(job)) = reply {
+                let layout = StepLayout { node_list: job.node_list, ..StepLayout::default() };
+                let (node, bytes) = (parts(&layout)?.first()?.addr, self.frame(&subscribe).await?);
+                match self.call_addr(node, &bytes).await.as_ref().and_then(error_of).map(Errno) {
+                    Some(Errno::SLURM_SUCCESS) => break,
+                    Some(Errno::ESLURM_STEPS_DRAINED) => return Some(()),
+                    Some(_) | None => {}
+                }
+            }
+            E::Rt::sleep(POLL_INTERVAL).await;
+        }
+        while !with(&listeners.received, |received| received.is_drained) {
+            E::Rt::sleep(POLL_INTERVAL).await;
+        }
+        Some(())
     }
 
     /// Cancels the job during the launch, if `cancels_after` is set.

@@ -228,6 +228,7 @@ kinds! {
     "mend_nodes" => resume_nodes::ResumeNodes,
     "broadcast_files" => broadcast_files::BroadcastFiles,
     "run_steps" => run_steps::RunSteps,
+    "queue_steps" => services::async_steps::QueueSteps,
     "manage_accounts" => manage_accounts::ManageAccounts,
     "operate" => operate::Operate,
     "suspend_jobs" => suspend_jobs::SuspendJobs,

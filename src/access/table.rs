@@ -139,6 +139,7 @@ pub(crate) const CONTROLLER: &[Rule] = rules! { names:
     MESSAGE_EPILOG_COMPLETE => DAEMONS;
     REQUEST_COMPLETE_PROLOG => DAEMONS;
     REQUEST_COMPLETE_BATCH_SCRIPT => DAEMONS;
+    REQUEST_STEPS_DRAINED_SUBSCRIBE => DAEMONS;
 };
 
 /// Source: slurmd's `req.c`.
@@ -152,6 +153,7 @@ pub(crate) const NODE: &[Rule] = rules! { names:
     REQUEST_FORWARD_DATA => Checked(OwnerOrSlurmUser, INVALID_USER);
     REQUEST_JOB_STEP_STAT => Checked(OwnerOrSlurmUser, INVALID_USER);
     REQUEST_JOB_STEP_PIDS => Checked(OwnerOrSlurmUser, INVALID_USER);
+    REQUEST_STEPS_DRAINED_SUBSCRIBE => Checked(OwnerOrSlurmUser, INVALID_USER);
     REQUEST_REATTACH_TASKS => Checked(OwnerOrSlurmUser, EPERM);
     REQUEST_NETWORK_CALLERID => Checked(OwnerOrSlurmUser, NO_ERROR);
     REQUEST_JOB_ID => Anyone;

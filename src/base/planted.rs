@@ -188,6 +188,7 @@ pub const KNOWN: &[(&str, &str)] = &[
     ("sched_has_no_work_limit", "a pass examines every job, whatever that costs"),
     ("ctld_ignores_disk_space", "job data is admitted whatever room the disks have"),
     ("raft_keeps_no_reserve", "a member stops as soon as its disk is full"),
+    ("model_forgets_queued_steps", "a queued step is dropped if it has to wait again"),
     ("model_shares_closed_blocks", "--exclusive=topo has no effect"),
     ("model_forgets_layer_charges", "jobs are not charged to the layers of hierarchical resources"),
     (

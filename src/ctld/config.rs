@@ -43,6 +43,7 @@ pub fn setting_details(
     let mut details = SettingDetails::default();
     details.has_epilog = !conf.paths.epilog.is_empty();
     details.has_extra_constraints = conf.scheduler_parameters.has("extra_constraints");
+    details.enables_step_managers = conf.slurmctld_parameters.has("enable_stepmgr");
     let external = conf.nodes.iter().filter(|node| node.state == NodeState::External);
     details.external_nodes = external.map(|node| NodeName::from(node.name.as_str())).collect();
     let times = more.suspend_times.iter();
@@ -50,6 +51,8 @@ pub fn setting_details(
         times.map(|(node, time)| (NodeName::from(node.as_str()), seconds(*time))).collect();
     for (at, named) in topologies.iter().enumerate() {
         let names = [named.name.as_str()].into_iter().chain((at == 0).then_some(""));
+        let ordered = names.clone().filter(|_| named.orders_by_name);
+        details.name_ordered_topologies.extend(ordered.map(String::from));
         details
             .geometries
             .extend(names.filter_map(|it| Some((it.into(), named.geometry.clone()?))));

@@ -2,9 +2,9 @@
 
 use flurm_base::Time;
 use flurm_base::slurm::EAGAIN;
-use flurm_model::{Cluster, Reply};
+use flurm_model::{Cluster, JobBase, Reply};
 use flurm_wire::messages::SubmitResponse;
-use flurm_wire::records::NodeRegistrationAnswer;
+use flurm_wire::records::{NodeRegistrationAnswer, StepCreated};
 use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, StepId};
 
 use crate::access::rpc::authorize;
@@ -34,6 +34,14 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
             let step = StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0);
             let response = SubmitResponse { step_id: step, error_code, job_submit_user_msg: None };
             Message::ResponseSubmitBatchJob(response)
+        }
+        // For any other state srun expects a layout. It prints the same for both.
+        (ReplyKind::Submitted, Reply::StepCreated { job, step }) => {
+            Message::ResponseJobStepCreate(Box::new(StepCreated {
+                step_id: StepId::numbered(job.0, *step),
+                state: JobBase::Pending.number(),
+                ..StepCreated::default()
+            }))
         }
         (ReplyKind::Registered { node, wants_tres: true }, _) => {
             Message::ResponseNodeRegistration(NodeRegistrationAnswer {

@@ -98,7 +98,7 @@ pub enum Gather {
 /// The kind of reply to build from a committed command's result. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplyKind {
-    /// The ID of the submitted job.
+    /// The ID of the submitted job or asynchronous step.
     Submitted,
     /// A return code.
     Code,

@@ -162,6 +162,7 @@ pub use services::programs::{JobProgram, ProgramRules, ProgramsDue};
 pub use services::trigger::{
     OWN_GROUP, Trigger, TriggerAct, TriggerArgument, TriggerRun, Watched, trigger_events,
 };
+pub use step::asynchronous::{AsyncChange, StepLaunch, Subscriber};
 pub use step::details::{PendingStep, StepDetails};
 pub use step::{
     AllocClient, AllocationNotice, AskedTres, INTERACTIVE_STEP, JobSteps, Step, StepPart, StepSpec,

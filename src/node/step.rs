@@ -38,6 +38,10 @@ pub mod launch_flags {
     pub const ALLOW_TASK_SHARING: u32 = 1 << 9;
     /// `--wait-for-children`.
     pub const WAIT_FOR_CHILDREN: u32 = 1 << 10;
+    /// `--kill-on-bad-exit`.
+    pub const KILL_ON_BAD_EXIT: u32 = 1 << 11;
+    /// The step has no srun (`--async`).
+    pub const LOCAL_IO: u32 = 1 << 12;
 }
 
 const ORDER_KIND: [u8; 6] = *b"FLMSTP";

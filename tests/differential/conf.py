@@ -83,7 +83,7 @@ def files(cluster: Cluster, side: Side) -> dict[str, str]:
     cgroup = "cgroup/v1" if side == Side("22.05") else "disabled"
     topology = "".join(f"{line}\n" for line in cluster.topology)
     return {
-        **({"topology.conf": topology} if topology else {}),
+        **({f"topology.{'yaml' if topology[0] == '-' else 'conf'}": topology} if topology else {}),
         "slurm.conf": FIXED + "".join(f"{line}\n" for line in lines),
         "gres.conf": "".join(f"{line}\n" for node in nodes for line in gres_lines(*node)),
         "cgroup.conf": f"CgroupPlugin={cgroup}\n",

@@ -51,7 +51,7 @@ class Cluster:
     blockers: tuple[Options, ...] = ()
     """Options of another user's allocations, which last as long as the cluster."""
     topology: Options = ()
-    """The lines of topology.conf."""
+    """The lines of topology.conf or topology.yaml."""
 
     @property
     def named_nodes(self) -> dict[str, Node]:

@@ -3,6 +3,7 @@
 //! A script checks replies as they arrive. It waits without a limit for anything that must happen
 //! eventually, so that the run does not settle otherwise.
 
+pub(super) mod async_steps;
 mod burst_buffers;
 mod catalog;
 mod changes;

@@ -62,7 +62,10 @@ pub fn take_title() {
         true => Some(path.clone()),
         false => own.filter(|own| own.ends_with("flurmd")),
     };
-    if let Some(program) = program.filter(|_| !name.as_bytes().starts_with(TITLE.as_bytes())) {
+    // Scripts that have started it through a link `slurmd` look for that command line.
+    let has_title =
+        name.as_bytes().starts_with(TITLE.as_bytes()) || Path::new(&name).ends_with("slurmd");
+    if let Some(program) = program.filter(|_| !has_title) {
         let mut title = OsString::from(TITLE);
         title.push(&path);
         let error = Command::new(program).arg0(title).args(arguments).exec();

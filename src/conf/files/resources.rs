@@ -31,7 +31,7 @@ pub enum ResourceMode {
 pub struct ResourceLayer {
     /// Its nodes.
     pub nodes: BTreeSet<String>,
-    /// `count` less `base`; [`crate::INFINITE`] for no limit.
+    /// `count` less `base`, in `MODE_3` also that of the layers below; [`crate::INFINITE`] for no limit.
     pub count: u32,
 }
 
@@ -79,7 +79,7 @@ impl ResourcesConf {
                 "has a character that separates the parts of --licenses".to_owned()
             } else if let Some(node) = members.find(|node| !known.contains(node)) {
                 format!("has the node {node}, which slurm.conf lacks")
-            } else if resource.mode == ResourceMode::PerNode && !is_tree(&resource.layers) {
+            } else if resource.mode == ResourceMode::PerNode && tree(&resource.layers).is_none() {
                 "needs layers that form a tree with one root".to_owned()
             } else {
                 resources.push(resource);
@@ -105,9 +105,9 @@ fn resource(item: &Node, room: &mut usize, report: &mut Report) -> Option<Hierar
             return None;
         }
     };
-    let mut layers = Vec::new();
+    let (mut layers, mut bases) = (Vec::new(), Vec::new());
     for item in yaml::required_items(item, &entries, "layers", report) {
-        let layer = layer(item, report);
+        let (layer, base) = layer(item, report);
         let Some(left) = room.checked_sub(layer.nodes.len()) else {
             let text = format!("all layers together have more than {MEMBERS_MAX} nodes");
             report.error(&item.place, Some("nodes"), text);
@@ -115,12 +115,25 @@ fn resource(item: &Node, room: &mut usize, report: &mut Report) -> Option<Hierar
         };
         *room = left;
         layers.push(layer);
+        bases.push((base, &item.place));
+    }
+    let edges = tree(&layers).filter(|_| mode == ResourceMode::PerNode).unwrap_or_default();
+    for (child, parent) in edges.into_iter().rev() {
+        bases[parent].0 = bases[parent].0.saturating_add(bases[child].0);
+    }
+    let limited = layers.iter_mut().zip(bases).filter(|(it, _)| it.count != crate::INFINITE);
+    for (layer, (base, place)) in limited {
+        if base > layer.count {
+            report.error(place, Some("base"), "exceeds count");
+        }
+        layer.count = layer.count.saturating_sub(base);
     }
     let variables = amounts(&entries, "variables", report).into_iter().collect();
     Some(HierarchicalResource { name, mode, variables, layers })
 }
 
-fn layer(item: &Node, report: &mut Report) -> ResourceLayer {
+/// Returns the layer with its whole count, and its `base`.
+fn layer(item: &Node, report: &mut Report) -> (ResourceLayer, u32) {
     let entries = item.entries(&["nodes", "count", "base"], report);
     let lists = match entries.get("nodes") {
         Some(Node { value: Yaml::List(lists), .. }) => &lists[..],
@@ -136,16 +149,12 @@ fn layer(item: &Node, report: &mut Report) -> ResourceLayer {
     if nodes.is_empty() {
         report.error(&item.place, Some("nodes"), "must list at least one");
     }
-    if entries.get("count").and_then(|it| it.text()) == Some("-1") {
-        return ResourceLayer { nodes, count: crate::INFINITE };
-    }
-    let count: u32 = number(&entries, "count", &item.place, report);
-    let base = amounts(&entries, "base", report);
-    let left = base.iter().try_fold(count, |left, (_, value)| left.checked_sub(*value));
-    if left.is_none() {
-        report.error(&item.place, Some("base"), "exceeds count");
-    }
-    ResourceLayer { nodes, count: left.unwrap_or(0) }
+    let count = match entries.get("count").and_then(|it| it.text()) {
+        Some("-1") => crate::INFINITE,
+        _ => number(&entries, "count", &item.place, report),
+    };
+    let base = amounts(&entries, "base", report).into_iter().map(|(_, value)| value);
+    (ResourceLayer { nodes, count }, base.fold(0, u32::saturating_add))
 }
 
 /// Reads a list of names and values.
@@ -159,16 +168,19 @@ fn amounts(entries: &Entries<'_>, key: &str, report: &mut Report) -> Vec<(String
     items.iter().filter_map(amount).collect()
 }
 
-/// Whether one layer has all nodes, and two layers overlap only if one contains the other.
-fn is_tree(layers: &[ResourceLayer]) -> bool {
-    let mut order: Vec<&ResourceLayer> = layers.iter().collect();
-    order.sort_by_key(|layer| std::cmp::Reverse(layer.nodes.len()));
+/// The position of each layer but the root with that of its parent, from the top down. `None` unless one
+/// layer has all nodes, and two layers overlap only if one contains the other.
+fn tree(layers: &[ResourceLayer]) -> Option<Vec<(usize, usize)>> {
+    let mut order = Vec::from_iter(0..layers.len());
+    order.sort_by_key(|at| std::cmp::Reverse(layers[*at].nodes.len()));
     // The smallest layer so far that has each node.
-    let mut parents = BTreeMap::new();
-    order.iter().enumerate().all(|(at, layer)| {
-        let own = BTreeSet::from_iter(layer.nodes.iter().map(|node| parents.insert(node, at)));
-        at == 0 || own.len() == 1 && !own.contains(&None)
-    })
+    let mut smallest = BTreeMap::new();
+    let mut parents = order.into_iter().map(|at| {
+        let own = BTreeSet::from_iter(layers[at].nodes.iter().map(|it| smallest.insert(it, at)));
+        Some((at, (*own.first().filter(|_| own.len() == 1)?)?))
+    });
+    parents.next();
+    parents.collect()
 }
 
 #[cfg(test)]
@@ -182,15 +194,15 @@ mod tests {
     }
 
     #[test]
-    fn base_is_taken_from_the_count() {
+    fn base_is_taken_from_its_layer_and_those_above() {
         let conf = parse(
             "- {resource: power, mode: MODE_3, variables: [{name: full, value: 9}], layers: [\
              {nodes: ['n[1-2]', n3], count: 40, base: [{name: disks, value: 5}]},\
-             {nodes: 'n[1-4]', count: -1}]}",
+             {nodes: 'n[1-4]', count: -1}, {nodes: n1, count: 9, base: [{name: fan, value: 2}]}]}",
         );
         let power = &conf.unwrap().resources[0];
         let layers = Vec::from_iter(power.layers.iter().map(|it| (it.nodes.len(), it.count)));
-        assert_eq!(layers, [(3, 35), (4, crate::INFINITE)]);
+        assert_eq!(layers, [(3, 33), (4, crate::INFINITE), (1, 7)]);
         assert_eq!((power.mode, power.variables["full"]), (ResourceMode::PerNode, 9));
     }
 

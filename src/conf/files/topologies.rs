@@ -50,6 +50,8 @@ pub struct NamedTopology {
     pub conf: TopologyConf,
     /// Its rings or tori.
     pub geometry: Option<Geometry>,
+    /// `alpha_step_rank` of a flat topology.
+    pub orders_by_name: bool,
     pub(crate) place: Place,
 }
 
@@ -70,6 +72,7 @@ impl Default for Topologies {
             kind: TopologyKind::Flat,
             conf: TopologyConf::default(),
             geometry: None,
+            orders_by_name: false,
             place: Place::default(),
         };
         Self { all: vec![flat], warnings: Vec::new() }
@@ -132,7 +135,8 @@ impl Topologies {
     ) -> Result<Self, Vec<Diagnostic>> {
         let (name, kind) = (Self::DEFAULT_NAME.to_owned(), TopologyKind::of(conf));
         let place = Place { file: path.to_owned(), ..Place::default() };
-        Self::checked(vec![NamedTopology { name, kind, conf: read, geometry, place }], conf, report)
+        let only = NamedTopology { name, kind, conf: read, geometry, orders_by_name: false, place };
+        Self::checked(vec![only], conf, report)
     }
 
     /// Compares the topologies with the nodes and partitions of slurm.conf.

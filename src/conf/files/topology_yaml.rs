@@ -25,8 +25,11 @@ pub(crate) fn read(load: Loader<'_>, path: &str, report: &mut Report) -> Vec<Nam
         }
         let is_default = flag(&entries, "cluster_default", report);
         let (kind, conf, geometry) = body(&entries, &item.place, report);
+        let options = entries.get("flat").filter(|it| matches!(it.value, Yaml::Map(_)));
+        let options = options.map(|it| it.entries(&["alpha_step_rank"], report));
+        let orders_by_name = options.is_some_and(|it| flag(&it, "alpha_step_rank", report));
         let place = item.place.clone();
-        all.push((is_default, NamedTopology { name, kind, conf, geometry, place }));
+        all.push((is_default, NamedTopology { name, kind, conf, geometry, orders_by_name, place }));
     }
     if items.is_empty() && matches!(root.value, Yaml::Null | Yaml::List(_)) {
         report.error(&root.place, None, "defines no topology; remove the file if none is wanted");
@@ -41,12 +44,7 @@ fn body(
     report: &mut Report,
 ) -> (TopologyKind, TopologyConf, Option<Geometry>) {
     let is_flat = match entries.get("flat") {
-        Some(options) if matches!(options.value, Yaml::Map(_)) => {
-            if flag(&options.entries(&["alpha_step_rank"], report), "alpha_step_rank", report) {
-                report.warning(&options.place, "alpha_step_rank", "is not enforced");
-            }
-            true
-        }
+        Some(options) if matches!(options.value, Yaml::Map(_)) => true,
         Some(_) | None => flag(entries, "flat", report),
     };
     // `scontrol show topoconf` prints unused types as empty mappings.

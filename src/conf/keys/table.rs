@@ -295,6 +295,7 @@ pub const GLOBAL: &[Key] = &[
         "dashboard_actions",
         "enable_configless",
         "enable_expedited_requeue",
+        "enable_stepmgr",
         "idle_on_node_suspend",
         "job_lease",
         "max_expedited_requeue",

@@ -81,27 +81,71 @@ fn section(out: &mut String, title: &str, keys: &[Key]) {
     }
 }
 
+const SECTIONS: &[(&str, &[Key])] = &[
+    ("slurm.conf", table::GLOBAL),
+    ("a NodeName line", table::NODE),
+    ("a PartitionName line", table::PARTITION),
+    ("a DownNodes line", table::DOWN_NODES),
+    ("a NodeSet line", table::NODE_SET),
+    ("a PowerAction line", table::POWER_ACTION),
+    ("gres.conf", table::GRES),
+    ("a line of gres.conf", table::GRES_LINE),
+    ("topology.conf", table::TOPOLOGY),
+    ("a SwitchName line", table::SWITCH),
+    ("cgroup.conf", table::CGROUP),
+    ("burst_buffer.conf", table::BURST),
+    ("helpers.conf", crate::HELPERS_KEYS),
+    ("mpi.conf", table::MPI),
+    ("oci.conf", table::OCI),
+    ("flurm.conf", table::FLURM),
+    ("a Peer line of flurm.conf", table::PEER),
+    ("an IdleGpuPolicy line of flurm.conf", table::IDLE_GPU_POLICY),
+];
+
 fn manual() -> String {
     let mut out = START.to_owned();
-    section(&mut out, "Keys of slurm.conf", table::GLOBAL);
-    section(&mut out, "Keys of a NodeName line", table::NODE);
-    section(&mut out, "Keys of a PartitionName line", table::PARTITION);
-    section(&mut out, "Keys of a DownNodes line", table::DOWN_NODES);
-    section(&mut out, "Keys of a NodeSet line", table::NODE_SET);
-    section(&mut out, "Keys of a PowerAction line", table::POWER_ACTION);
-    section(&mut out, "Keys of gres.conf", table::GRES);
-    section(&mut out, "Keys of a line of gres.conf", table::GRES_LINE);
-    section(&mut out, "Keys of topology.conf", table::TOPOLOGY);
-    section(&mut out, "Keys of a SwitchName line", table::SWITCH);
-    section(&mut out, "Keys of cgroup.conf", table::CGROUP);
-    section(&mut out, "Keys of burst_buffer.conf", table::BURST);
-    section(&mut out, "Keys of helpers.conf", crate::HELPERS_KEYS);
-    section(&mut out, "Keys of mpi.conf", table::MPI);
-    section(&mut out, "Keys of oci.conf", table::OCI);
-    section(&mut out, "Keys of flurm.conf", table::FLURM);
-    section(&mut out, "Keys of a Peer line of flurm.conf", table::PEER);
-    section(&mut out, "Keys of an IdleGpuPolicy line of flurm.conf", table::IDLE_GPU_POLICY);
+    SECTIONS.iter().for_each(|(place, keys)| section(&mut out, &format!("Keys of {place}"), keys));
     out
+}
+
+/// The rows of the keys of the newest Slurm that are not enforced, or only for some values.
+fn unsupported() -> String {
+    let mut out = String::from(
+        "\n| In | Not enforced | Enforced for some values | Refused |\n|---|---|---|---|\n",
+    );
+    for (place, keys) in SECTIONS {
+        let mut columns: [Vec<String>; 3] = Default::default();
+        for key in keys.iter().filter(|key| key.renamed.is_none() && key.until == Release::LAST) {
+            let column = match key.status {
+                Status::Accepted => 0,
+                Status::Partly(_) => 1,
+                Status::Refused(_) => 2,
+                Status::Honoured | Status::ByClients | Status::Given(_) | Status::Defunct(_) => {
+                    continue;
+                }
+            };
+            columns[column].push(format!("`{}`", key.name));
+        }
+        if columns.iter().any(|names| !names.is_empty()) {
+            writeln!(out, "| {place} | {} |", columns.map(|it| it.join(" ")).join(" | ")).unwrap();
+        }
+    }
+    out
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "this test compares a file with the tables")]
+fn generated_doc_lists_unsupported_keys() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/capabilities.md");
+    let text = std::fs::read_to_string(path).unwrap();
+    let (written, generated) = text.split_once(START).expect("the marker is present");
+    if std::env::var("UPDATE").is_ok_and(|update| update == "1") {
+        return std::fs::write(path, format!("{written}{START}{}", unsupported())).unwrap();
+    }
+    assert!(
+        generated == unsupported(),
+        "docs/reference/capabilities.md is out of date: run `ci/docs`"
+    );
 }
 
 #[test]

@@ -300,7 +300,7 @@ pub(super) fn step_start(
         req_cpufreq_gov,
         step_id: step_id(&step.key, step.step),
         cwd: stored(step.work_dir.clone()),
-        state: JobBase::Running.number(),
+        state: if step.start.0 == 0 { JobBase::Pending } else { JobBase::Running }.number(),
         std_err,
         std_in,
         std_out,

@@ -157,7 +157,8 @@ impl Deriver {
             Change::JobResumed(id, _) => (EventType::JobResumed, id, None),
             Change::StepEnded(id, step) => (EventType::StepFinished, id, Some(step)),
             Change::StepChanged(id, step)
-                if matches!(command, Command::CreateStep { .. } | Command::PlaceStep { .. }) =>
+                if matches!(command, Command::CreateStep { .. } | Command::PlaceStep { .. })
+                    || cluster.step(id, step).is_some_and(|step| has_left_queue(step, command)) =>
             {
                 (EventType::StepStarted, id, Some(step))
             }
@@ -280,4 +281,11 @@ fn is_update(command: &Command) -> bool {
             | Command::OfTasks { act: TaskAct::Update(_), .. }
             | Command::OfTasks { act: TaskAct::Kill { .. }, tasks: Some(_), .. }
     )
+}
+
+/// Whether `command` has started an asynchronous step, which the end of any other step can do.
+fn has_left_queue(step: &flurm_model::Step, command: &Command) -> bool {
+    step.spec.has(flurm_model::step_flags::ASYNC)
+        && Some(step.start) == command.at()
+        && step.signal_next == 0
 }

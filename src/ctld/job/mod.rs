@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod allocate;
+pub(crate) mod async_steps;
 pub(crate) mod batch;
 pub(crate) mod choices;
 pub(crate) mod constraint;

@@ -155,8 +155,10 @@ pub(crate) fn listed<'a>(
         let pending =
             cluster.pending_steps(job.id).filter(move |_| wants(flurm_wire::PENDING_STEP));
         let pending = pending.map(move |step| view.pending_step(job, step));
+        let queued = cluster.queued_steps(job.id).filter(move |(number, _)| wants(*number));
+        let queued = queued.map(move |(number, spec)| view.queued_step(job, number, spec));
         let array = job.array.as_deref();
-        implicit.chain(numbered).chain(pending).map(move |info| StepInfo {
+        implicit.chain(numbered).chain(queued).chain(pending).map(move |info| StepInfo {
             array_job_id: array.map_or(0, |array| array.job.0),
             array_task_id: given(array.and_then(|array| array.task)),
             ..info
@@ -276,6 +278,24 @@ impl ViewContext<'_> {
             start_protocol_ver: job.spec.client_release,
             job_name: Some(clipped(&job.spec.name).into_owned()),
             ..StepInfo::default()
+        }
+    }
+
+    /// Unlike a step whose srun waits, a queued one has its ID and its name.
+    fn queued_step(&self, job: &Job, number: u32, spec: &flurm_model::StepSpec) -> StepInfo {
+        let mut pending = flurm_model::PendingStep::default();
+        (pending.srun_pid, pending.tasks) = (spec.srun_pid, spec.tasks);
+        let [std_in, std_out, std_err] = spec.std_streams.clone();
+        StepInfo {
+            step_id: StepId::numbered(job.id.0, number).with_sluid(job.attempt.0),
+            name: Some(clipped(&spec.name).into_owned()),
+            srun_host: spec.host.clone(),
+            cwd: spec.work_dir.clone(),
+            submit_line: spec.submit_line.as_deref().map(|line| clipped(line).into_owned()),
+            std_in,
+            std_out,
+            std_err,
+            ..self.pending_step(job, &pending)
         }
     }
 

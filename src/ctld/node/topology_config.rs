@@ -10,7 +10,7 @@ use flurm_wire::messages::TopologyConfig;
 type Lines = Vec<String>;
 
 /// A topology's name, its rings or tori, and its switches or blocks.
-type Entry<'a> = (&'a str, Option<&'a Geometry>, Topology);
+type Entry<'a> = (&'a str, Option<&'a Geometry>, Topology, bool);
 
 /// Answers `REQUEST_TOPO_CONFIG`. The default topology has the positions that were set at run time.
 pub fn show_config((conf, all): (&Conf, &Topologies), cluster: &Cluster) -> Message {
@@ -19,22 +19,27 @@ pub fn show_config((conf, all): (&Conf, &Topologies), cluster: &Cluster) -> Mess
             0 => cluster.settings().topology.clone(),
             _ => super::topology_names::with_nodes(conf, named),
         };
-        (named.name.as_str(), named.geometry.as_ref(), topology)
+        (named.name.as_str(), named.geometry.as_ref(), topology, named.orders_by_name)
     }))
 }
 
 /// Like [`show_config`] without the files, and so for the default topology alone.
 pub(crate) fn show_default(cluster: &Cluster) -> Message {
     let geometry = cluster.setting_details().geometries.get("");
-    config([(Topologies::DEFAULT_NAME, geometry, cluster.settings().topology.clone())].into_iter())
+    let orders_by_name = cluster.setting_details().name_ordered_topologies.contains("");
+    let topology = cluster.settings().topology.clone();
+    config([(Topologies::DEFAULT_NAME, geometry, topology, orders_by_name)].into_iter())
 }
 
 fn config<'a>(all: impl Iterator<Item = Entry<'a>>) -> Message {
-    let entry = |(at, (name, geometry, topology)): (usize, Entry<'_>)| {
+    let entry = |(at, (name, geometry, topology, orders_by_name)): (usize, Entry<'_>)| {
         let mut lines = vec![text("topology", name), format!("cluster_default: {}", at == 0)];
         let (own, body) = body(geometry, &topology);
         for key in ["block", "flat", "ring", "torus3d", "tree"] {
             match key {
+                "flat" if orders_by_name => {
+                    lines.extend(mapping(key, vec!["alpha_step_rank: true".into()]))
+                }
                 "flat" if own == key => lines.push("flat: true".to_owned()),
                 _ if own == key => lines.extend(mapping(key, body.clone())),
                 _ => lines.push(format!("{key}: {{}}")),

@@ -94,10 +94,9 @@ pub(crate) const ROWS: &[Row] = rows! {
          `MpiParams=ports=` (`steps::steps_reserve_disjoint_ports`)";
     "external" ["bitflags"] Honoured, "nodes are allocated, but nothing is launched on them",
         "steps::an_external_job_has_its_nodes_and_no_steps";
-    "stepmgr" ["bitflags"] Recorded,
-        "selects the daemon that creates steps, here always a controller; the options that need \
-         a step manager are refused",
-        "options::recorded_options_are_shown_and_passed_on";
+    "stepmgr" ["bitflags"] Honoured,
+        "allows `srun --async` and `swait`; the controllers still manage the steps",
+        "async_steps::queued_steps_outlive_a_failover";
     "power" ["power_flags"]
         refused!(ESLURM_NOT_SUPPORTED, desc: desc.power_flags == 1, ""),
         "`=level`, from older clients; 26.05 has no such option",
@@ -326,5 +325,5 @@ pub(crate) const ROWS: &[Row] = rows! {
         "no-allocate" "overlap" "pack-group" "preserve-env" "prolog" "pty" "quit-on-interrupt"
         "relative" "send-libs" "slurmd-debug" "task-epilog" "task-prolog" "threads" "treewidth"
         "unbuffered" "wait-for-children" "whole" [] Step,
-        "`--async` and `--wait-for-children` are refused";
+        "`--wait-for-children` is refused";
 };

@@ -58,19 +58,32 @@ fn manual() -> String {
     rows.into_iter().fold(head.to_owned(), |text, row| text + &line(row)) + &variables()
 }
 
-#[test]
-#[expect(clippy::disallowed_methods, reason = "this test compares a file with the table")]
-fn generated_doc_lists_every_option() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/options.md");
-    let text = std::fs::read_to_string(path).unwrap();
+#[expect(clippy::disallowed_methods, reason = "tests compare a file with the table")]
+fn check_page(name: &str, expected: &str) {
+    let path = format!("{}/../../docs/reference/{name}", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(&path).unwrap();
     let (before, rest) = text.split_once(START).expect("the generated part begins");
     let (generated, after) = rest.split_once(END).expect("the generated part ends");
     if std::env::var("UPDATE").is_ok_and(|update| update == "1") {
-        std::fs::write(path, format!("{before}{START}{}{END}{after}", manual())).unwrap();
-        return;
+        return std::fs::write(path, format!("{before}{START}{expected}{END}{after}")).unwrap();
     }
-    let outdated = "docs/reference/options.md is out of date: run `ci/docs`";
-    assert!(generated == manual(), "{outdated}");
+    assert!(generated == expected, "docs/reference/{name} is out of date: run `ci/docs`");
+}
+
+#[test]
+fn generated_doc_lists_every_option() {
+    check_page("options.md", &manual());
+}
+
+#[test]
+fn generated_doc_lists_unsupported_options() {
+    let names = |is_listed: fn(&Effect) -> bool| {
+        let names = ROWS.iter().filter(|row| is_listed(&row.effect)).flat_map(|row| row.names);
+        Vec::from_iter(names.map(|name| format!("`--{name}`"))).join(" ")
+    };
+    let refused = names(|effect| matches!(effect, Effect::Refused(_)));
+    let recorded = names(|effect| matches!(effect, Effect::Recorded));
+    check_page("capabilities.md", &format!("- Refused: {refused}\n- Only recorded: {recorded}\n"));
 }
 
 #[test]

@@ -34,6 +34,8 @@ const fn bytes(most: u64) -> Bound {
 // Text lengths; those that Slurm limits have its values (`_test_job_desc_fields`).
 const WORD: Bound = bytes(1 << 10);
 pub(super) const PATH: Bound = bytes(4 << 10);
+/// RFC 1035.
+pub(super) const HOST_NAME: Bound = bytes(255);
 const ARRAY: Bound = bytes(4 << 10);
 const BURST_BUFFER: Bound = bytes(8 << 10);
 pub(super) const LONG_TEXT: Bound = bytes(128 << 10);
@@ -278,6 +280,11 @@ pub(super) fn step(msg: &StepCreate, settings: &Settings) -> Checked {
     texts!(PATH, msg: container cwd std_err std_in std_out step_het_grps);
     texts!(LONG_TEXT, msg: tres_bind);
     texts!(SUBMIT_LINE.or_configured(settings.admission.submit_line_bytes), msg: submit_line);
+    if let Some(params) = &msg.launch_params {
+        let mut encoded = flurm_wire::Writer::new(flurm_wire::Release::NEWEST);
+        flurm_wire::Wire::encode(&**params, &mut encoded);
+        EXEC.count("arguments and environment", encoded.into_bytes().len())?;
+    }
     NODES.number("--nodes", msg.min_nodes)?;
     TASKS.number("--ntasks", msg.num_tasks)?;
     CPUS.number("CPU count", msg.cpu_count)?;

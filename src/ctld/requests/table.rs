@@ -394,6 +394,11 @@ requests! {
         class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
         handler: decide(node::reports::epilog_complete(msg, now)),
     }
+    RequestStepsDrainedSubscribe(msg) {
+        class: Change, cost: Cheap, lookups: Nothing, job: (), federated: None,
+        size: size::HOST_NAME.text("host", &msg.host),
+        handler: decide(crate::job::async_steps::subscribe(rpc, msg)),
+    }
     RequestCompleteProlog(msg) {
         class: Report, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
         handler: decide(prepare::complete(rpc, msg)),

@@ -36,7 +36,17 @@ impl StartEstimates {
         }
     }
 
-    /// Takes over that description for the jobs that have been cancelled since an `earlier` pass.
+    /// Gives Slurm's description to [`flurm_sched::FullPass::without_topology_unit`].
+    pub fn describe_topology_misfits(&mut self, jobs: &[JobId], cluster: &Cluster) {
+        for job in jobs.iter().filter_map(|id| cluster.job(*id)) {
+            let has_segments = job.spec.requests.segment > 0;
+            let suffix = if has_segments { " for segment" } else { "" };
+            let text = || format!("No suitable topology unit found{suffix}");
+            self.sentences.entry(job.id).or_insert_with(text);
+        }
+    }
+
+    /// Takes over the description of a node shortage for the jobs that have been cancelled since an `earlier` pass.
     pub fn describe_cancelled_jobs(&mut self, earlier: &Self, cluster: &Cluster) {
         let is_cancelled = |job: &Job| job.base == JobBase::Cancelled && job.allocation.is_none();
         let kept = earlier.sentences.iter().filter(|(id, text)| {

@@ -19,7 +19,9 @@ impl ViewContext<'_> {
         let now = job.end.filter(|_| job.base.is_terminal()).unwrap_or(self.now);
         info.dependency.take_if(|_| job.dependency_reason(now).is_none());
         let has_accrued = cluster.resets_age() && info.accrue_time.0 != 0;
+        info.bitflags &= !job_flags::STEP_MANAGER;
         let flags = [
+            (job_flags::STEP_MANAGER, cluster.has_step_manager(job)),
             (
                 TRES_STR_CALC,
                 job.spec.requests.has::<annotation::LostNode>()

@@ -324,6 +324,9 @@ async fn handle_user_rpc<E: Env>(
         Ok(Message::RequestForwardData(data)) => code(pmi::forward(daemon, &data, caller).await),
         Ok(Message::RequestJobStepStat(step)) => stat::stat(daemon, step, caller).await,
         Ok(Message::RequestJobStepPids(step)) => stat::pids(daemon, step, caller).await,
+        Ok(Message::RequestStepsDrainedSubscribe(request)) => {
+            code(Box::pin(steps::relay_subscription(daemon, request, caller)).await)
+        }
         Ok(Message::RequestDaemonStatus) => register::status(daemon).await,
         Ok(Message::RequestJobId(process)) => stat::job_of(daemon, process.job_pid).await,
         Ok(Message::RequestNetworkCallerid(requested)) => {

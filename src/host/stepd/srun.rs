@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use flurm_base::JobId;
 use flurm_base::knob::Knob;
-use flurm_node::step::StepOrder;
+use flurm_node::step::{StepOrder, launch_flags};
+use flurm_node::termination::signals;
 use flurm_rt::{AsyncRuntime, Env};
-use flurm_wire::messages::{LaunchedTasks, TaskExit};
+use flurm_wire::messages::{JobStepKill, LaunchedTasks, TaskExit};
 use flurm_wire::{Errno, Message, Release, StepId};
 
 use crate::net::rpc::RpcError;
@@ -54,6 +55,22 @@ impl<E: Env> Srun<'_, E> {
             task_ids: pids.iter().map(|(_, task)| *task).collect(),
         });
         self.send(&message).await;
+    }
+
+    /// After a task has failed, ends a step with `--kill-on-bad-exit` that has no srun to do so.
+    pub(crate) async fn kill_on_bad_exit(&self, ends: &TaskExits) {
+        let both = launch_flags::LOCAL_IO | launch_flags::KILL_ON_BAD_EXIT;
+        if self.order.flags & both != both || !ends.is_first_failure() {
+            return;
+        }
+        let (step_id, signal) = (self.step_id(), signals::TERM_KILL);
+        let kill = JobStepKill { step_id, signal, ..JobStepKill::default() };
+        let message = Message::RequestCancelJobStep(kill);
+        // The step is reported only after this, so it is still known unless its job has ended.
+        while let Err(error) = Box::pin(self.setup.controllers().call(&message)).await {
+            tracing::info!(job = self.order.job.0, "could not end a failed step: {error}");
+            E::Rt::sleep(RETRY_PAUSE.get()).await;
+        }
     }
 
     /// Sends `MESSAGE_TASK_EXIT` to all listeners, batched with concurrent exits.

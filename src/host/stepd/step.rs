@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_node::attach::RunningTask;
-use flurm_node::step::{StepEnd, StepOrder};
+use flurm_node::step::{StepEnd, StepOrder, launch_flags};
 use flurm_node::termination::signals;
 use flurm_rt::{
     AsyncRuntime, Callback, Child, Container, Env, ExitStatus, Fs, Proc, Spawn, Standard,
@@ -99,12 +99,15 @@ async fn run_and_record<E: Env>(
     let container = container.map_err(StepError::Container)?;
     let limited = limits::apply(setup, &scope, &name, &order.holds).await;
     // Connect first: srun treats a lost connection as a node failure.
-    let joined = links.hub.join_srun(env, order).await;
+    let joined = match order.flags & launch_flags::LOCAL_IO {
+        0 => links.hub.join_srun(env, order).await.map(Some),
+        _ => Ok(None),
+    };
     let mut downlink = None;
     let mut gather = Gather::new(setup, dir).await;
     let begun = match joined {
         Ok(joined) => {
-            downlink = Some(joined);
+            downlink = joined;
             match &limited {
                 Ok(()) => Step::begin(setup, order, links, &name, dir, &mut downlink).await,
                 Err(error) => Err((Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR, error.to_string())),
@@ -332,6 +335,9 @@ impl<'a, E: Env> Step<'a, E> {
             }
             let srun = Srun { setup: &setup, order: &order };
             log.ended(order.tasks[local_id], status).await;
+            if status != 0 && termination.signal().is_none() {
+                srun.kill_on_bad_exit(&ends).await;
+            }
             srun.ended(&hub, &ends, (order.tasks[local_id], status)).await;
             TaskEnd { status, was_terminated: was_terminated && status != OUT_OF_MEMORY }
         }));

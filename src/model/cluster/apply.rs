@@ -115,6 +115,7 @@ impl Cluster {
             }
             Some(Addition::SubmitKey(key)) => self.submit_once(cx, key, command),
             Some(Addition::IdleGpus(change)) => self.apply_idle_gpus(cx, change, command),
+            Some(Addition::AsyncSteps(change)) => self.apply_async_change(cx, change, command),
             _ => self.dispatch_and_reprice(cx, command),
         };
         let reply = outcome.unwrap_or_else(Reply::Refused);

@@ -33,6 +33,7 @@ impl Cluster {
             self.check_steps(*id, steps).map_err(|what| format!("job {id}: {what}"))?;
         }
         self.check_pending_steps().map_err(|what| what.to_string())?;
+        self.check_async_steps().map_err(|what| what.to_string())?;
         for (name, node) in self.nodes.iter() {
             let key = ensure(node.conf.name == *name, "stored under the wrong key");
             let checked = key.and_then(|()| self.check_node_capacity(name));

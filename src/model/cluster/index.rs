@@ -128,6 +128,9 @@ impl Index {
         for (id, steps) in cluster.steps.iter() {
             index.update_steps(*id, cluster.owner_of(*id), steps, true);
         }
+        for (id, bytes) in cluster.step_details.asynchronous.sizes() {
+            index.data.count(cluster.owner_of(id), bytes, true);
+        }
         for (key, accepted) in &cluster.requests {
             index.requests_by_age.insert((accepted.at, *key));
         }

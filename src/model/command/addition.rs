@@ -52,6 +52,8 @@ pub enum Addition {
     Features(crate::ReportedFeatures),
     /// For [`Command::Kill`]: a pending component of a hetjob is cancelled without the others.
     Component,
+    /// For `srun --async` and swait.
+    AsyncSteps(crate::AsyncChange),
 }
 
 /// The settings from cluster version 27. Stored: append fields.
@@ -72,6 +74,10 @@ pub struct SettingDetails {
     pub resources: Vec<HierarchicalResource>,
     /// The topologies of rings or tori, by name. The default one also has the empty name.
     pub geometries: BTreeMap<String, Geometry>,
+    /// `SlurmctldParameters=enable_stepmgr`.
+    pub enables_step_managers: bool,
+    /// The flat topologies with `alpha_step_rank`, named as in [`Self::geometries`].
+    pub name_ordered_topologies: BTreeSet<String>,
 }
 
 impl Addition {
@@ -85,6 +91,7 @@ impl Addition {
             | Self::NodeSettings(_)
             | Self::Features(_)
             | Self::Component
+            | Self::AsyncSteps(_)
             | Self::IdleGpus(_) => crate::cluster::version::CLUSTER_VERSION_DETAILS,
         }
     }
@@ -100,6 +107,15 @@ impl Command {
         };
         texts.addition = Some(Box::new(addition));
         Self::Packed { texts, command }
+    }
+
+    /// The launch that the command submits, if it is for `srun --async`.
+    pub(crate) fn async_launch(&self) -> Option<&crate::StepLaunch> {
+        let Self::Packed { texts, .. } = self else { return None };
+        match texts.addition.as_deref()? {
+            Addition::AsyncSteps(crate::AsyncChange::Submit(launch)) => Some(launch),
+            _ => None,
+        }
     }
 
     /// Like [`Self::with`], for an addition that is omitted while `cluster` cannot store it.

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use flurm_conf::Geometry;
 
+use super::step_order::Cell;
+
 /// Adjacent nodes of one ring or torus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -21,6 +23,8 @@ pub struct NodeGroup {
 pub struct NodeGroups {
     is_ring: bool,
     by_size: BTreeMap<usize, Vec<NodeGroup>>,
+    /// By the node's index.
+    cells: BTreeMap<u32, Cell>,
 }
 
 impl NodeGroups {
@@ -32,6 +36,11 @@ impl NodeGroups {
         if let Geometry::Tori(tori) = geometry {
             for (unit, torus) in tori.iter().enumerate() {
                 let cells = Vec::from_iter(torus.cells.iter().map(|it| index_of(it.as_deref()?)));
+                let size = torus.dims.map(usize::from);
+                for (nth, node) in cells.iter().enumerate() {
+                    let at = [nth % size[0], nth / size[0] % size[1], nth / size[0] / size[1]];
+                    all.cells.extend(node.map(|node| (node, Cell { at, size })));
+                }
                 for (at, placement) in torus.placements.iter().enumerate() {
                     let nodes = |corner| {
                         torus.cells_of(corner, placement.dims).map(|it| cells[it]).collect()
@@ -47,6 +56,9 @@ impl NodeGroups {
         }
         for (unit, (_, names)) in geometry.units().into_iter().enumerate() {
             let ring = Vec::from_iter(names.into_iter().filter_map(&index_of));
+            for (x, node) in ring.iter().enumerate() {
+                all.cells.entry(*node).or_insert(Cell { at: [x, 0, 0], size: [ring.len(), 1, 1] });
+            }
             for (size, start) in
                 (1..=ring.len()).flat_map(|it| (0..ring.len()).map(move |at| (it, at)))
             {
@@ -54,6 +66,10 @@ impl NodeGroups {
             }
         }
         Self { is_ring: true, ..all }
+    }
+
+    pub(super) fn cell_of(&self, node: u32) -> Option<Cell> {
+        self.cells.get(&node).copied()
     }
 
     /// Whether they are arcs of rings. A job has at most one in each ring.

@@ -14,6 +14,7 @@ mod last_busy;
 pub(crate) mod lifecycle;
 pub(crate) mod power;
 pub(crate) mod resume;
+mod step_order;
 #[cfg(test)]
 mod tests;
 pub(crate) mod topology;

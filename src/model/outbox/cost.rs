@@ -70,7 +70,8 @@ impl Cluster {
         if !self.is_recording() {
             return 0;
         }
-        let command = command.without_clusters();
+        let is_async = command.async_launch().is_some();
+        let command = if is_async { command.unwrapped() } else { command.without_clusters() };
         let of_job = |id, by, changes| self.job(id).map_or(0, |job| change_cost(job, by, changes));
         match command {
             Command::Submit { key: Some(key), .. }

@@ -190,6 +190,49 @@ impl Cluster {
         self.open_step(start);
     }
 
+    /// Records a queued step. As in Slurm, it has no start time, and all nodes of its job.
+    pub(crate) fn record_queued_step(&mut self, id: JobId, step: u32, spec: &crate::StepSpec) {
+        let Some(tracked) = self.tracker.jobs.get(&id).filter(|_| self.records_steps()) else {
+            return;
+        };
+        let shares = || self.jobs[&id].allocation.iter().flat_map(|all| &all.shares);
+        let text = |text: &Option<String>| text.as_deref().map(|text| cut(text, TEXT_BYTES_MAX));
+        let start = StepStart {
+            key: tracked.key,
+            step,
+            name: cut(&spec.name, TEXT_BYTES_MAX),
+            start: Time(0),
+            nodes: self.indexed(shares().map(|share| &share.node)),
+            tasks: spec.tasks,
+            distribution: 0,
+            time_limit: spec.time_limit,
+            allocated: Vec::new(),
+            submit_line: text(&spec.submit_line),
+            container: None,
+            work_dir: text(&spec.work_dir),
+            streams: spec.std_streams.each_ref().map(text),
+        };
+        self.record_of_job(Record::StepStart(Box::new(start)));
+    }
+
+    /// Records the end of a step that was still queued.
+    pub(crate) fn record_cancelled_step(&mut self, at: Time, id: JobId, step: u32) {
+        let Some(tracked) = self.tracker.jobs.get(&id).filter(|_| self.records_steps()) else {
+            return;
+        };
+        self.record_of_job(Record::StepEnd(Box::new(StepEnd {
+            key: tracked.key,
+            step,
+            start: at,
+            end: at,
+            tasks: 0,
+            state: Some(JobBase::Cancelled.number()),
+            status: 0,
+            usage: None,
+            job_allocated: Vec::new(),
+        })));
+    }
+
     /// Takes the usage from a node's report, before the report is applied. A repeated report counts
     /// once.
     pub(crate) fn record_report(&mut self, report: &Command, usage: Option<&StepUsage>) {

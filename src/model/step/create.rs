@@ -9,8 +9,8 @@ use crate::cluster::apply::{Context, Outcome};
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::shape::step::{JobResources, NotPlaced, StepOptions, place};
 use crate::{
-    Cluster, Errno, Event, INTERACTIVE_STEP, Job, JobBase, JobSteps, Refusal, Reply, Step,
-    StepDetails, StepSpec, compat_rules, step_flags,
+    Cluster, Errno, Event, INTERACTIVE_STEP, Job, JobBase, Refusal, Reply, Step, StepDetails,
+    StepSpec, compat_rules, step_flags,
 };
 
 /// Default `MaxStepCount`: steps over a job's lifetime.
@@ -37,15 +37,10 @@ impl Cluster {
             return outcome;
         }
         // Unlike a refusal, `StepFailed` may change the state.
-        let is_busy =
-            |refusal: &Refusal| [Errno::NodesBusy, Errno::PortsBusy].contains(&refusal.errno);
+        let waits = is_busy(&outcome);
         let reply =
-            outcome.or_else(|it| if is_busy(&it) { Ok(Reply::StepFailed(it)) } else { Err(it) })?;
-        self.step_details.set_pending(
-            id,
-            spec,
-            matches!(&reply, Reply::StepFailed(it) if is_busy(it)),
-        );
+            outcome.or_else(|it| if waits { Ok(Reply::StepFailed(it)) } else { Err(it) })?;
+        self.step_details.set_pending(id, spec, waits);
         Ok(reply)
     }
 
@@ -57,17 +52,26 @@ impl Cluster {
         spec: &StepSpec,
         options: Option<&StepOptions>,
     ) -> Outcome {
-        let job = self.find_job(id)?;
-        check_runs(job)?;
-        let none = JobSteps { attempt: job.attempt, ..JobSteps::default() };
-        let steps = self.steps.get(&id).unwrap_or(&none);
+        check_runs(self.find_job(id)?)?;
         let same = |step: &&Step| key.is_some() && step.key == key;
-        if let Some(step) = steps.running.values().find(same) {
+        if let Some(step) = self.steps.get(&id).and_then(|it| it.running.values().find(same)) {
             flurm_base::sometimes!("a request for a step was repeated and answered with the same");
             return Ok(Reply::StepCreated { job: id, step: step.number });
         }
-        let most = self.settings.steps_max.unwrap_or(STEPS_MAX);
-        let number = new_step_id(steps, spec, self.step_number_next(job), most)?;
+        let number = self.new_step_id(id, spec)?;
+        self.start_step(cx, (id, number), key, spec, options)
+    }
+
+    /// Places a step of a running job under an ID that is free.
+    pub(super) fn start_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        (id, number): (JobId, u32),
+        key: Option<RequestKey>,
+        spec: &StepSpec,
+        options: Option<&StepOptions>,
+    ) -> Outcome {
+        let job = &self.jobs[&id];
         let (mut details, mut next_node) =
             (StepDetails::default(), self.step_details.next_node(id));
         let (spec, parts, cpus_per_task) = match options {
@@ -108,8 +112,35 @@ impl Cluster {
         Ok(Reply::StepCreated { job: id, step: number })
     }
 
+    /// Whether a job runs fewer steps than it may at once.
+    pub(super) fn has_room_for_steps(&self, id: JobId) -> bool {
+        self.steps.get(&id).is_none_or(|steps| steps.running.len() < STEPS_RUNNING_MAX)
+    }
+
+    /// Chooses and validates the ID of a new step.
+    pub(super) fn new_step_id(&self, id: JobId, spec: &StepSpec) -> Result<u32, Refusal> {
+        let next = self.step_number_next(&self.jobs[&id]);
+        if !self.has_room_for_steps(id) || next >= self.settings.steps_max.unwrap_or(STEPS_MAX) {
+            return Err(Refusal::from(Errno::StepLimit));
+        }
+        let interactive = spec.has(step_flags::INTERACTIVE).then_some(INTERACTIVE_STEP);
+        let number = interactive.or(spec.number).unwrap_or(next);
+        let special = number > STEP_NUMBER_MAX && interactive.is_none();
+        let number = match spec.component {
+            Some(component) if component < COMPONENTS_MAX && number < WITH_COMPONENTS => {
+                of_component(number, component)
+            }
+            Some(_) => return Err(Refusal::from(Errno::DuplicateStepId)),
+            None => number,
+        };
+        if special || self.step(id, number).is_some() || self.is_step_queued(id, number) {
+            return Err(Refusal::from(Errno::DuplicateStepId));
+        }
+        Ok(number)
+    }
+
     /// Advances the job's next step ID and next node, and stores the step unless it has failed.
-    fn use_step_id(
+    pub(super) fn use_step_id(
         &mut self,
         at: Time,
         id: JobId,
@@ -152,7 +183,13 @@ impl Cluster {
     }
 }
 
-fn check_runs(job: &Job) -> Result<(), Errno> {
+/// Whether a step has found its job's nodes or ports busy.
+pub(super) fn is_busy(outcome: &Outcome) -> bool {
+    matches!(outcome, Ok(Reply::StepFailed(it)) | Err(it)
+        if [Errno::NodesBusy, Errno::PortsBusy].contains(&it.errno))
+}
+
+pub(super) fn check_runs(job: &Job) -> Result<(), Errno> {
     match job.base {
         JobBase::Running if job.flags.has(crate::JobFlags::CONFIGURING) || job.awaits_leases() => {
             Err(Errno::PrologRunning)
@@ -163,25 +200,4 @@ fn check_runs(job: &Job) -> Result<(), Errno> {
         JobBase::Suspended => Err(Errno::Disabled),
         _ => Err(Errno::AlreadyDone),
     }
-}
-
-/// Chooses and validates the ID of a new step.
-fn new_step_id(steps: &JobSteps, spec: &StepSpec, next: u32, most: u32) -> Result<u32, Refusal> {
-    if steps.running.len() >= STEPS_RUNNING_MAX || next >= most {
-        return Err(Refusal::from(Errno::StepLimit));
-    }
-    let interactive = spec.has(step_flags::INTERACTIVE).then_some(INTERACTIVE_STEP);
-    let number = interactive.or(spec.number).unwrap_or(next);
-    let special = number > STEP_NUMBER_MAX && interactive.is_none();
-    let number = match spec.component {
-        Some(component) if component < COMPONENTS_MAX && number < WITH_COMPONENTS => {
-            of_component(number, component)
-        }
-        Some(_) => return Err(Refusal::from(Errno::DuplicateStepId)),
-        None => number,
-    };
-    if special || steps.running.contains_key(&number) {
-        return Err(Refusal::from(Errno::DuplicateStepId));
-    }
-    Ok(number)
 }

@@ -45,6 +45,9 @@ pub(crate) struct DetailsTable {
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
     pending: OrdMap<JobId, Vector<PendingStep>>,
+    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
+    pub(crate) asynchronous: super::asynchronous::AsyncTable,
 }
 
 impl DetailsTable {

@@ -164,6 +164,7 @@ impl Cluster {
         if !self.steps.contains_key(&id) {
             return;
         }
+        self.end_async_steps(at, id);
         let keeps_orders = self.keeps_orders_at_end();
         self.change_steps(at, id, |steps| {
             steps.paused_at = None;
@@ -191,6 +192,7 @@ impl Cluster {
                 steps.client = None;
             }
         });
+        self.end_async_steps(at, id);
     }
 
     pub(crate) fn notice_delivered(
@@ -331,6 +333,7 @@ impl Cluster {
         for (number, highest) in ended {
             if let Some(status) = highest {
                 self.step_details.remove(id, number);
+                self.remove_launch(id, number);
                 self.record_step_end(cx.at, id, number, status);
                 if status > self.jobs[&id].derived_exit_status && self.lost_at(id).is_none() {
                     self.change_job(cx.at, id, |job, _| job.derived_exit_status = status);
@@ -340,6 +343,7 @@ impl Cluster {
             }
             cx.events.push(Event::StepChanged(id, number));
         }
+        self.advance_async_steps(cx, id);
     }
 
     /// Completes steps on the nodes that the job has freed.
@@ -380,6 +384,11 @@ impl Cluster {
             return Err(Refusal::from(Errno::AlreadyDone));
         }
         self.check_steps_take_signals(job)?;
+        // As in Slurm, any signal removes a queued step.
+        if self.cancel_queued_step(cx.at, id, number) {
+            self.notify_if_drained(id);
+            return Ok(Reply::Done);
+        }
         let step = self.step(id, number).ok_or_else(|| Refusal::from(Errno::InvalidJobId))?;
         if step.signals.len() >= SIGNALS_MAX {
             let text = "earlier signals have not been delivered yet";

@@ -3,6 +3,7 @@
 //! Both are stored by job ID, outside the job record. A step holds CPUs and memory of the job's
 //! allocation on each node until that node reports its completion.
 
+pub(crate) mod asynchronous;
 pub(crate) mod create;
 pub(crate) mod details;
 pub(crate) mod lifecycle;
@@ -40,6 +41,14 @@ pub mod step_flags {
     pub const OVERLAP: u32 = 1 << 6;
     /// One task on each node that starts the daemons of an MPI launcher.
     pub const EXTERNAL_LAUNCHER: u32 = 1 << 8;
+    /// `--gres-flags=allow-task-sharing`.
+    pub const ALLOW_TASK_SHARING: u32 = 1 << 9;
+    /// `--wait-for-children`.
+    pub const WAIT_FOR_CHILDREN: u32 = 1 << 10;
+    /// `--kill-on-bad-exit`.
+    pub const KILL_ON_BAD_EXIT: u32 = 1 << 11;
+    /// `--async`: the leader launches the step.
+    pub const ASYNC: u32 = 1 << 12;
     pub use flurm_base::slurm::spare_bits::IMPLIED_CPUS;
 }
 

@@ -68,6 +68,25 @@ impl GpuDevice {
         text.lines().filter_map(device).take(GPUS_MAX).collect()
     }
 
+    /// Parses Slurm's fake_gpus.conf: one `type|CPU count|CPUs|links|file|uuid|flags` line each.
+    pub fn of_fake_gpus(text: &str) -> Vec<Self> {
+        let device = |line: &str| {
+            let words = Vec::from_iter(line.trim().split('|'));
+            let word =
+                |at: usize| words.get(at).filter(|it| **it != "(null)").map(|it| (*it).to_owned());
+            let (model, cpus) = (word(0).unwrap_or_default(), word(2).unwrap_or_default());
+            let gpu = Gpu {
+                model: type_of(&model),
+                file: word(4)?,
+                cpus: cpu_list(&cpus),
+                links: word(3),
+            };
+            Some(Self { uuid: word(5), ..gpu.into() })
+        };
+        let lines = text.lines().filter(|line| !line.starts_with('#'));
+        lines.filter_map(device).take(GPUS_MAX).collect()
+    }
+
     /// Like [`of_nvidia`].
     pub fn of_nvidia(information: &str, cpus: &str) -> Option<Self> {
         let uuid = information.lines().find_map(|line| line.strip_prefix("GPU UUID:"));
@@ -153,6 +172,14 @@ mod tests {
         assert_eq!(of_amd("renderD129", "0x8086\n", "", ""), None);
         let lines = of_lines("A100|/dev/nvidia0|0-1|-1,4\nnonsense\nA100|/dev/nvidia1||\n");
         assert_eq!((lines.len(), lines[0].links.as_deref()), (2, Some("-1,4")));
+    }
+
+    #[test]
+    fn fake_gpus_may_lack_a_type_and_a_uuid() {
+        let text =
+            "# a|b|c|d|e\n(null)|2|0-1|(null)|/dev/a|GPU-1|amd_gpu_env\nA100|4|2|-1,0|/dev/b\n";
+        let expected = GpuDevice::of_lines("|/dev/a|0-1||GPU-1\nA100|/dev/b|2|-1,0");
+        assert_eq!((expected.len(), GpuDevice::of_fake_gpus(text)), (2, expected.clone()));
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub struct FullPass {
     /// Jobs with the reason `Resources` for which too few nodes are in service, or left by the jobs
     /// of other partitions.
     pub short_of_nodes: Vec<JobId>,
+    /// Those of the first jobs for which enough nodes are free, but not within a block, ring or torus.
+    pub without_topology_unit: Vec<JobId>,
     /// The changed estimates of the first pending jobs.
     pub evaluations: Vec<flurm_model::Evaluation>,
 }
@@ -104,13 +106,30 @@ fn conclude(
     sampled: SampledPlan,
     head: usize,
 ) -> FullPass {
-    let SampledPlan { plan, infeasible, cursors, selected, short_of_nodes, evaluations, .. } =
-        sampled;
+    let SampledPlan {
+        plan,
+        infeasible,
+        cursors,
+        selected,
+        short_of_nodes,
+        without_topology_unit,
+        evaluations,
+        ..
+    } = sampled;
     let news = || plan.waiting.iter().filter(|why| why.is_news);
     let read = news().map(|why| (why.job, why.reason));
     let unread = news().flat_map(|why| sample.behind(why.job).map(|job| (job, why.reason)));
     let reasons = read.chain(unread).take(REASONS_MAX).collect();
     let first = crate::first_in_line(snapshot, head);
     let hints = HeadHints::new(cluster, snapshot, &plan, &first, (infeasible, cursors));
-    FullPass { plan, reasons, first, hints, selected, short_of_nodes, evaluations }
+    FullPass {
+        plan,
+        reasons,
+        first,
+        hints,
+        selected,
+        short_of_nodes,
+        without_topology_unit,
+        evaluations,
+    }
 }

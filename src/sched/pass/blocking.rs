@@ -45,6 +45,8 @@ pub(super) struct Blocking<'a> {
     remaining: BTreeMap<&'a str, Rc<Vec<usize>>>,
     /// Jobs for which fewer nodes remain than they ask for.
     pub(super) short_of_nodes: BTreeSet<JobId>,
+    /// See [`crate::FullPass::without_topology_unit`].
+    pub(super) without_topology_unit: Vec<JobId>,
 }
 
 impl Blocking<'_> {

@@ -19,6 +19,7 @@ pub(crate) struct SampledPlan {
     pub(crate) cursors: Cursors,
     pub(crate) selected: Vec<Vec<flurm_model::Chosen>>,
     pub(crate) short_of_nodes: Vec<JobId>,
+    pub(crate) without_topology_unit: Vec<JobId>,
     pub(crate) evaluations: Vec<flurm_model::Evaluation>,
 }
 
@@ -42,6 +43,7 @@ pub(crate) fn plan_sampled(
     let short_of_nodes = pass.blocking.short_of_nodes.iter().copied().collect();
     let cursors = pass.budget.cursors();
     SampledPlan {
+        without_topology_unit: std::mem::take(&mut pass.blocking.without_topology_unit),
         plan: pass.finish(),
         open,
         infeasible,

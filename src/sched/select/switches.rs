@@ -30,6 +30,11 @@ pub(crate) struct Near {
 }
 
 impl Near {
+    /// Whether the topology consists of blocks, rings or tori.
+    pub(crate) fn has_units(&self) -> bool {
+        self.fabric.has_blocks() || self.fabric.groups().is_some()
+    }
+
     /// `None` in a flat topology.
     pub(crate) fn of(fabrics: &Fabrics, spec: &JobSpec, partition: &str) -> Option<Self> {
         let fabric = fabrics.of_partition(partition)?;

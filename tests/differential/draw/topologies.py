@@ -1,4 +1,4 @@
-"""Draws clusters with switches or blocks, and jobs that span their nodes."""
+"""Draws clusters with switches, blocks, rings or a torus, and jobs that span their nodes."""
 
 from ..model import Cluster, Job, Node, Options, Step
 from .dice import Dice
@@ -26,7 +26,33 @@ def draw_topology_cluster(dice: Dice) -> Cluster:
     if has_blocks and busy and dice.percent(20):
         blockers = ((f"--nodelist={busy[0]}", "--exclusive=topo"),)
     topology = _blocks(dice, groups, size) if has_blocks else _tree(dice, groups)
+    if dice.percent(30):
+        is_ring = dice.percent(50)
+        topology = _rings(dice, order) if is_ring else _torus(dice, order, (size, leaves))
+        settings = settings[:2] + ["TopologyPlugin=topology/ring"] * is_ring
+        blockers = tuple(it for it in blockers if "--exclusive=topo" not in it)
     return Cluster(nodes, tuple(settings), blockers=blockers, topology=topology)
+
+
+def _rings(dice: Dice, names: list[str]) -> Options:
+    size = len(names) // dice.pick([1, 2])
+    rings = (",".join(names[at : at + size]) for at in range(0, len(names), size))
+    return tuple(f"RingName=r{at} Nodes={nodes}" for at, nodes in enumerate(rings))
+
+
+def _torus(dice: Dice, names: list[str], size: tuple[int, int]) -> Options:
+    boxes = [(x, y) for x in range(1, size[0] + 1) for y in range(1, size[1] + 1)]
+    return (
+        "- topology: pods",
+        "  cluster_default: true",
+        "  torus3d:",
+        "    toruses:",
+        "      - name: pod",
+        f"        dims: {{x: {size[0]}, y: {size[1]}, z: 1}}",
+        f"        nodes: {','.join(names)}",
+        "        placements:",
+        *(f"          - dims: {{x: {x}, y: {y}, z: 1}}" for x, y in dice.shuffled(boxes)[:6]),
+    )
 
 
 def _blocks(dice: Dice, groups: list[str], size: int) -> Options:
@@ -49,17 +75,19 @@ def draw_topology_job(dice: Dice, cluster: Cluster) -> Job:
     names = list(cluster.named_nodes)
     nodes = dice.count(len(names) * 2 // 3)
     has_blocks = cluster.topology[0].startswith("BlockName")
+    is_tree = cluster.topology[0].startswith("SwitchName")
     options = [f"--nodes={nodes}" + (f"-{nodes + 2}" if dice.percent(8) else "")]
     options += dice.pick([[], ["--exclusive"], ["--ntasks-per-node=4"], [f"--ntasks={nodes * 2}"]])
-    if has_blocks and dice.percent(50):
+    if not is_tree and dice.percent(50):
         sizes = [size for size in (1, 2, 3, 4) if nodes % size == 0 or dice.percent(4)]
         options.append(f"--segment={dice.pick(sizes)}")
-        options += dice.some({"--spread-segments": 25, "--consolidate-segments": 25})
+        if has_blocks:
+            options += dice.some({"--spread-segments": 25, "--consolidate-segments": 25})
     elif dice.percent(12):
         options.append(f"--nodelist={dice.pick(names)}")
     if has_blocks and "--exclusive" not in options and dice.percent(15):
         options.append("--exclusive=topo")
-    if not has_blocks and dice.percent(20):
+    if is_tree and dice.percent(20):
         options.append(f"--switches={dice.pick([1, 2])}")
     if dice.percent(10):
         options.append(f"--exclude={dice.pick(names)}")

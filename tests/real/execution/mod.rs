@@ -1,5 +1,6 @@
 //! Steps and tasks on nodes.
 
+mod async_steps;
 pub(crate) mod binding;
 pub(crate) mod cgroups;
 pub(crate) mod contain;

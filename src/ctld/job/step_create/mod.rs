@@ -7,28 +7,34 @@ use flurm_base::hostlist::Hostlist;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::step::StepOptions;
 use flurm_model::{
-    AskedTres, CLUSTER_VERSION_SHAPES, Cluster, Command, EnforcePartLimits, Errno, Job, Limit,
-    Node, NodeName, StepSpec, step_flags,
+    Addition, AskedTres, AsyncChange, CLUSTER_VERSION_SHAPES, Cluster, Command, EnforcePartLimits,
+    Errno, Job, Limit, Node, NodeName, StepSpec, step_flags,
 };
 use flurm_wire::records::StepCreate;
 use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release};
 
 use crate::access::job::job_to_run_in;
+use crate::job::async_steps;
 use crate::job::submit::{limit, memory, number, text};
 use crate::refused::Refused;
 use crate::request::{Decision, ReplyKind, Rpc};
 
 /// Node count that means all of the job's nodes.
 const ALL_NODES: u32 = INFINITE;
-/// The implemented step flags: all below `SSF_ASYNC` (slurm.h). Those that are not in
-/// [`step_flags`] take effect in srun or on the nodes.
-const FLAGS_KNOWN: u32 = (1 << 12) - 1;
+/// The implemented step flags (slurm.h). Those that are not in [`step_flags`] take effect in srun or on
+/// the nodes.
+const FLAGS_KNOWN: u32 = (step_flags::ASYNC << 1) - 1;
 
 pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Decision, Refused> {
     let Rpc { request, cluster, now: at, .. } = rpc;
     let (key, release) = (request.key, request.release);
     let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
-    refuse_unsupported(msg)?;
+    if msg.flags & !FLAGS_KNOWN != 0 {
+        let text = "an option of this step is not supported by this controller";
+        return Err(Refused::because(Errno::NotSupported.number(), text));
+    }
+    let is_async = msg.flags & step_flags::ASYNC != 0;
+    let launch = is_async.then(|| async_steps::step_launch(cluster, job, msg)).transpose()?;
     crate::slurmd::check_client(cluster, job, release)?;
     crate::job::tres_per_task::check(msg.tres_per_task.as_deref())?;
     cluster.check_task_licenses(msg.tres_per_task.as_deref())?;
@@ -49,7 +55,11 @@ pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Decision, Refused
         let (spec, options) = resolve(cluster, job, *spec, options(msg, cluster, job, release))?;
         Command::PlaceStep { at, job: job.id, key, spec: spec.into(), options: options.into() }
     };
-    Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release }))
+    let Some(launch) = launch else {
+        return Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release }));
+    };
+    let command = command.with(Addition::AsyncSteps(AsyncChange::Submit(launch.into())));
+    Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
 }
 
 fn resolve(
@@ -77,16 +87,6 @@ fn resolve(
     let (mut spec, options) = resolved(spec)?;
     spec.asked.cpus_each = shown_only;
     Ok((spec, options))
-}
-
-fn refuse_unsupported(msg: &StepCreate) -> Result<(), Refused> {
-    let option = match msg.launch_params {
-        Some(_) => "--async",
-        None if msg.flags & !FLAGS_KNOWN != 0 => "an option of this step",
-        None => return Ok(()),
-    };
-    let text = format!("{option} is not supported by this controller");
-    Err(Refused::because(Errno::NotSupported.number(), text))
 }
 
 /// The job's nodes that a step's `--constraint` excludes. It repeats the job's or names one feature.

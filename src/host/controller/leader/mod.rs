@@ -4,6 +4,7 @@
 //! flight from a deposed leader are fenced by their term.
 
 pub(crate) mod agent;
+mod async_steps;
 pub(crate) mod burst_buffer;
 mod deliveries;
 pub(crate) mod energy;
@@ -136,6 +137,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Bac
     let mut membership = MembershipReconciler::default();
     let mut energy = EnergyPoller::default();
     let mut idle_gpus = idle_gpus::IdleGpuTask::default();
+    let mut async_steps = async_steps::AsyncSteps::default();
     let mut accounting = accounting::LeaderTasks::default();
     let mut federation = FederationTasks::default();
     let mut details = setting_details::SettingDetailsTask::default();
@@ -152,6 +154,7 @@ async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Bac
         membership.poll(controller, term);
         energy.poll(controller, term);
         idle_gpus.poll(controller, term);
+        async_steps.poll(controller, term);
         accounting.poll(controller, term);
         federation.poll(controller, term);
         let wait = timers.wait(controller).unwrap_or(ROUND_MAX.get());

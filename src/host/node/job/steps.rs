@@ -21,7 +21,9 @@ use flurm_node::termination::{self, signals};
 use flurm_node::trial::Parent;
 use flurm_node::x11;
 use flurm_rt::{AsyncRuntime, Clock, Container, Env, Fs, Proc};
-use flurm_wire::messages::{JobAllocInfo, JobNotify, Reattached, SignalTasks, kill_flags};
+use flurm_wire::messages::{
+    JobAllocInfo, JobNotify, Reattached, SignalTasks, StepsDrainedSubscribe, kill_flags,
+};
 use flurm_wire::records::{Credential, LaunchTasks, Reattach};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
@@ -487,6 +489,32 @@ pub(crate) async fn attach<E: Env>(
         local_pids: tasks.iter().map(|task| task.pid).collect(),
         executable_names: tasks.into_iter().map(|task| Some(task.program)).collect(),
     }
+}
+
+/// Passes the request of swait on to the controllers, which manage the job's steps.
+pub(crate) async fn relay_subscription<E: Env>(
+    daemon: &NodeDaemon<E>,
+    request: StepsDrainedSubscribe,
+    caller: Identity,
+) -> Errno {
+    if slurmctld(daemon).is_some() {
+        return Errno::ESLURM_NOT_SUPPORTED;
+    }
+    let live = daemon.ledger().live_attempt(request.step_id);
+    let Some((job, attempt)) = live else { return Errno::ESLURM_INVALID_JOB_ID };
+    let parts = daemon.attempt(job, attempt).parts().await;
+    // It lasts as long as the job.
+    let Some(outer) = parts.iter().find(|part| part.step == Some(EXTERN_STEP)) else {
+        return Errno::ESLURM_INVALID_JOB_ID;
+    };
+    if !owns(daemon, &outer.dir, caller).await {
+        return Errno::ESLURM_USER_ID_MISSING;
+    }
+    let request = StepsDrainedSubscribe { step_id: StepId::job(job.0), tls_cert: None, ..request };
+    let message = Message::RequestStepsDrainedSubscribe(request);
+    let reply = daemon.setup().controllers().call(&message).await.ok();
+    let errno = reply.and_then(|reply| return_code(&reply).ok());
+    errno.unwrap_or(Errno::SLURMCTLD_COMMUNICATIONS_CONNECTION_ERROR)
 }
 
 /// Claims the ID of a step that was killed before its launch arrived, so it never starts.

@@ -17,6 +17,7 @@ use crate::node::resources::detect;
 
 /// How many seconds a starting daemon waits for a driver to create its device files, as slurmd does.
 const FILE_WAIT_S: u32 = 20;
+const FAKE_GPUS_BYTES_MAX: usize = 1 << 20;
 
 /// A node's GRES, and the devices behind them.
 #[derive(Debug, Default)]
@@ -74,7 +75,7 @@ pub(crate) async fn load<E: Env>(env: &E, source: &Source<'_>) -> Result<Invento
         found = flurm_node::gpus::assigned(found, &names);
     }
     let mut faults = Vec::new();
-    if detect != Detect::Off {
+    if detect != Detect::Off || !found.is_empty() {
         tracing::info!("AutoDetect found {} GPUs", found.len());
         faults = add_detected_devices(&mut lines, node, topology, detect, &found);
     }
@@ -98,6 +99,11 @@ async fn detect_gpus<E: Env>(
     conf: &GresConf,
     source: &Source<'_>,
 ) -> (Detect, Vec<GpuDevice>) {
+    let fake = source.conf_path.with_file_name("fake_gpus.conf");
+    if let Ok(text) = env.fs().read(&fake, FAKE_GPUS_BYTES_MAX).await {
+        tracing::warn!("{} replaces the detection of GPUs", fake.display());
+        return (Detect::Off, GpuDevice::of_fake_gpus(&String::from_utf8_lossy(&text)));
+    }
     let program = source.stepd.with_file_name("flurmgpu");
     let mut last = (Detect::Off, Vec::new());
     for detect in conf.detectors_on(&source.node.name, source.is_dynamic) {

@@ -32,6 +32,7 @@ pub(crate) type ByStatus = BTreeMap<u32, Vec<u32>>;
 struct Known {
     ended: usize,
     unreported: ByStatus,
+    has_failure: bool,
 }
 
 /// Shared record of a step's task exits on this node.
@@ -43,6 +44,11 @@ pub(crate) struct TaskExits {
 impl TaskExits {
     fn change<R>(&self, change: impl FnOnce(&mut Known) -> R) -> R {
         change(&mut self.known.lock())
+    }
+
+    /// Records that a task has failed, and returns whether it is the first.
+    pub(crate) fn is_first_failure(&self) -> bool {
+        !self.change(|known| std::mem::replace(&mut known.has_failure, true))
     }
 
     /// Records an exit, waits for others that belong in the same message, and returns the exits

@@ -63,7 +63,7 @@ pub(crate) fn steps_bytes(steps: &JobSteps) -> u64 {
 }
 
 /// Takes constant time, because every change of a step recounts all steps of its job.
-fn step_bytes(spec: &StepSpec) -> u64 {
+pub(crate) fn step_bytes(spec: &StepSpec) -> u64 {
     let AskedTres { cpus_each, memory_each, bind, freq, per_step, per_node, per_socket, per_task } =
         &spec.asked;
     let tres = [cpus_each, memory_each, bind, freq, per_step, per_node, per_socket, per_task];

@@ -50,7 +50,7 @@ pub(super) fn select(step: Request<'_>) -> Result<Selection, Errno> {
     let next_node = if spec.client_release < RELEASE_24_11 { 0 } else { step.job.next_node };
     let found = Selection { nodes: Vec::new(), tasks: spec.tasks, cpus: spec.cpus, next_node };
     let mut round: Vec<usize> = (0..count).collect();
-    round.sort_by_key(|at| step.job.nodes[*at].leaf);
+    round.sort_by_key(|at| (step.job.nodes[*at].leaf, step.job.nodes[*at].position));
     let mut turns = vec![0; count];
     round.into_iter().enumerate().for_each(|(turn, at)| turns[at] = turn);
     let mut search = Search { step, capacity, open, turns, least, most, found };

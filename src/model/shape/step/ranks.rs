@@ -14,10 +14,12 @@ pub(super) fn distribute(step: Request<'_>, selection: &Selection) -> Result<Vec
     let room: Option<Vec<_>> = (0..nodes.len()).map(|at| room(step, &nodes, at)).collect();
     let mut layout = Layout::new(selection.tasks, step.distribution(), room.ok_or(failure)?);
     layout.plane_size = step.options.plane_size;
-    if let Some(leaves) = nodes.iter().map(|node| node.leaf).collect::<Option<Vec<usize>>>()
-        && !layout.distribution.is_arbitrary()
-    {
-        return layout.ranks_by_leaf(&leaves).ok_or(failure);
+    let order = Vec::from_iter(nodes.iter().map(|node| (node.leaf, node.position)));
+    if order.iter().all(|it| *it != (None, None)) && !layout.distribution.is_arbitrary() {
+        let mut sorted = order.clone();
+        sorted.sort_unstable();
+        let places = Vec::from_iter(order.iter().map(|own| sorted.partition_point(|it| it < own)));
+        return layout.ranks_by_leaf(&places).ok_or(failure);
     }
     if !layout.distribution.is_arbitrary() {
         return layout.ranks().ok_or(failure);

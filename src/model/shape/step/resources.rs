@@ -34,6 +34,8 @@ pub(super) struct JobNode<'a> {
     pub(super) index: u32,
     /// Its leaf switch or base block, if ranks follow the topology.
     pub(super) leaf: Option<usize>,
+    /// Its position within the leaf, or within a flat topology, if ranks follow that.
+    pub(super) position: Option<u64>,
     pub(super) is_up: bool,
     pub(super) map: CoreMap,
     /// `ThreadsPerCore`. It exceeds the CPUs per core if `CPUs` counts cores.
@@ -58,16 +60,16 @@ pub(super) struct Used {
 impl<'a> JobResources<'a> {
     /// The job's resources as if no step ran.
     pub(super) fn idle(cluster: &'a Cluster, job: &'a Job) -> Self {
-        let fabric = cluster.fabrics().of_partition(&job.partition).filter(|_| {
-            cluster.version() >= crate::CLUSTER_VERSION_FABRIC
-                && cluster.setting::<extension::RanksIgnoreTopology>("").is_none()
-        });
+        let follows_topology = cluster.version() >= crate::CLUSTER_VERSION_FABRIC
+            && cluster.setting::<extension::RanksIgnoreTopology>("").is_none();
+        let fabric = cluster.fabrics().of_partition(&job.partition).filter(|_| follows_topology);
         let node = |share: &'a NodeAllocation| {
             let node = cluster.node(&share.node)?;
             (share.state == NodeAllocationState::Held).then(|| JobNode {
                 share,
                 index: node.index,
                 leaf: fabric.map(|fabric| fabric.leaf_of(node.index).unwrap_or(0)),
+                position: None,
                 is_up: node.base == NodeBase::Up,
                 map: CoreMap::of(&node.conf),
                 threads: node.conf.threads_per_core.max(1).into(),
@@ -77,7 +79,13 @@ impl<'a> JobResources<'a> {
             })
         };
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
-        let nodes: Vec<JobNode<'a>> = shares.filter_map(node).collect();
+        let mut nodes: Vec<JobNode<'a>> = shares.filter_map(node).collect();
+        let records = nodes.iter().filter_map(|node| cluster.node(&node.share.node));
+        let positions =
+            cluster.step_positions(&job.partition, records).filter(|_| follows_topology);
+        for (node, position) in nodes.iter_mut().zip(positions.into_iter().flatten()) {
+            node.position = Some(position);
+        }
         work::count(nodes.len());
         let is_batch_host = |node: &JobNode<'_>| {
             job.allocation.as_ref().is_some_and(|all| *all.batch_host() == node.share.node)

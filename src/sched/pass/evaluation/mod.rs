@@ -31,6 +31,8 @@ struct Traces<'a> {
     reason: Reason,
     /// Whether the reason has the description of [`crate::FullPass::short_of_nodes`].
     is_short_of_nodes: bool,
+    /// Whether only its topology keeps it from the free nodes.
+    lacks_topology_unit: bool,
     /// Whether Slurm would have held it for `BadConstraints`.
     is_held: bool,
     priority: u32,
@@ -42,7 +44,7 @@ struct Traces<'a> {
 
 impl Traces<'_> {
     fn set(&mut self, reason: Reason) {
-        (self.reason, self.is_short_of_nodes) = (reason, false);
+        (self.reason, self.is_short_of_nodes, self.lacks_topology_unit) = (reason, false, false);
     }
 
     /// Replaces an earlier association or QOS limit, and returns whether there is none now.
@@ -125,12 +127,24 @@ impl Pass<'_> {
         });
         let (jobs, entries) = evaluated.unwrap_or_default();
         let mut changed = Vec::new();
-        for Traces { job, reason, is_short_of_nodes, entry, nodes, cpus, .. } in jobs {
+        for Traces {
+            job,
+            reason,
+            is_short_of_nodes,
+            lacks_topology_unit,
+            entry,
+            nodes,
+            cpus,
+            ..
+        } in jobs
+        {
             // A client that waits for an allocation needs a reason.
             if reason != Reason::None || job.is_batch() {
                 let same = self.reasons.remove(&job.id).filter(|(own, _)| *own == reason);
                 self.set_reason(&entries[entry].view, reason, same.unwrap_or_default().1);
                 self.blocking.short_of_nodes.extend(is_short_of_nodes.then_some(job.id));
+                let lacks_unit = lacks_topology_unit && reason == Reason::Resources;
+                self.blocking.without_topology_unit.extend(lacks_unit.then_some(job.id));
             }
             let target = entries[entry].view.target(&entries[entry].partition.conf.name);
             changed.extend(Evaluation::if_changed(job, target, nodes, cpus));

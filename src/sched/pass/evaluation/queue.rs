@@ -119,6 +119,7 @@ impl<'a> Pass<'a> {
                     job,
                     reason,
                     is_short_of_nodes: false,
+                    lacks_topology_unit: false,
                     is_held: false,
                     priority: view.priority,
                     entry,

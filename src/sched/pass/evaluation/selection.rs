@@ -189,6 +189,8 @@ impl<'p> Evaluator<'p, '_> {
             return Failure::Limit;
         }
         let (found, reason, failure) = self.search(entry, &bounds, &suitable, available);
+        let lacks_topology_unit = matches!(found, Found::Possible(_))
+            && self.fits_without_topology(entry, &bounds, &suitable, available);
         let is_within_limits = match found {
             Found::Nothing => {
                 self.meets_tres_limits(entry, time_limit, entry.demand.nodes_wanted, &[])
@@ -219,7 +221,26 @@ impl<'p> Evaluator<'p, '_> {
             return Failure::Limit;
         }
         self.jobs[entry.job].set(reason);
+        self.jobs[entry.job].lacks_topology_unit = lacks_topology_unit;
         failure
+    }
+
+    /// Whether a job in a block, ring or torus topology could start if any free nodes would do.
+    fn fits_without_topology(
+        &self,
+        entry: &Entry<'_>,
+        bounds: &NodeBounds,
+        suitable: &[usize],
+        available: &[bool],
+    ) -> bool {
+        if !entry.demand.near.as_ref().is_some_and(|near| near.has_units()) {
+            return false;
+        }
+        let mut allowed = within(&self.pass.nodes, bounds, suitable).into_owned();
+        allowed.retain(|at| available[*at]);
+        let mut plain = entry.demand.clone();
+        plain.near = None;
+        place(&plain, &self.pass.nodes, &allowed).is_some()
     }
 
     /// The nodes of the partition and the job's reservation that have its features and its minimum

@@ -161,8 +161,17 @@ fn conclude(
     published: &StartEstimates,
     explains: bool,
 ) -> Decisions {
-    let FullPass { mut plan, reasons, first, hints, selected, short_of_nodes, evaluations, .. } =
-        pass;
+    let FullPass {
+        mut plan,
+        reasons,
+        first,
+        hints,
+        selected,
+        short_of_nodes,
+        without_topology_unit,
+        evaluations,
+        ..
+    } = pass;
     for why in &plan.waiting {
         tracing::trace!(target: SCHEDULER, job = why.job.0, "pending: {}", why.text);
     }
@@ -188,6 +197,7 @@ fn conclude(
     };
     let mut estimates = estimates(now, plan, explains);
     estimates.describe_node_shortage(&short_of_nodes);
+    estimates.describe_topology_misfits(&without_topology_unit, cluster);
     estimates.describe_cancelled_jobs(published, cluster);
     let estimates = Some(estimates).filter(is_news);
     let again_at = times.into_iter().flatten().min();

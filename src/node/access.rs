@@ -221,7 +221,8 @@ mod tests {
             accepted(Endpoint::Node, |it| check_rpc(caller, msg_type(it), false, false).is_ok())
         };
         let open = "LAUNCH_TASKS FILE_BCAST SIGNAL_TASKS TERMINATE_TASKS FORWARD_DATA \
-                    JOB_STEP_STAT JOB_STEP_PIDS REATTACH_TASKS NETWORK_CALLERID JOB_ID DAEMON_STATUS";
+                    JOB_STEP_STAT JOB_STEP_PIDS STEPS_DRAINED_SUBSCRIBE REATTACH_TASKS \
+                    NETWORK_CALLERID JOB_ID DAEMON_STATUS";
         assert_eq!(of(USER), open);
         assert_eq!(of(ROOT), accepted(Endpoint::Node, |_| true));
         let unlisted = flurm_wire::names::REQUEST_KILL_JOB;

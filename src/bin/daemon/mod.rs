@@ -149,6 +149,11 @@ impl Daemon {
             Mode::Background => Some(detach().map_err(DaemonError::Detach)?),
             Mode::Foreground | Mode::Systemd => None,
         };
+        let is_slurmd =
+            std::env::args_os().next().is_some_and(|it| PathBuf::from(it).ends_with("slurmd"));
+        if let Some(path) = self.pid_file.as_deref().filter(|_| is_slurmd && !is_reloaded) {
+            startup::stop_predecessor(path);
+        }
         let pid_file = self.pid_file.as_deref().map(PidFile::write);
         let log = Log::start_with_syslog(self.log.clone(), self.dial.clone())?;
         let nice = self.nice.as_deref().filter(|_| !is_reloaded);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use flurm_ctld::Identity;
 use flurm_host::{KeyFiles, ProcessIdentity};
 use rustix::fs::{Access, FlockOperation};
+use rustix::process::{Pid, Signal};
 
 /// Default path of slurm.conf.
 pub const CONF_DEFAULT: &str = "/etc/slurm/slurm.conf";
@@ -73,6 +74,23 @@ impl PidFile {
         file.set_len(0).map_err(text)?;
         file.write_all(format!("{}\n", std::process::id()).as_bytes()).map_err(text)?;
         Ok(Self { _file: file })
+    }
+}
+
+/// Stops the daemon that holds a PID file and waits for its end, as a starting slurmd does.
+pub(super) fn stop_predecessor(path: &Path) {
+    let name_of = |process: &str| std::fs::read(format!("/proc/{process}/comm")).ok();
+    let Ok(file) = File::open(path) else { return };
+    let is_held = || rustix::fs::flock(&file, FlockOperation::NonBlockingLockShared).is_err();
+    let text = io::read_to_string(&file).unwrap_or_default();
+    // Any user can lock a stale file, whose PID may since belong to another program.
+    let pid = text.trim().parse().ok().filter(|pid| *pid > 0).and_then(Pid::from_raw);
+    let Some(pid) = pid.filter(|_| is_held() && name_of(text.trim()) == name_of("self")) else {
+        return;
+    };
+    if rustix::process::kill_process(pid, Signal::TERM).is_ok() {
+        let pause = Duration::from_millis(20);
+        (0..500).take_while(|_| is_held()).for_each(|_| std::thread::sleep(pause));
     }
 }
 

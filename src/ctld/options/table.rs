@@ -105,7 +105,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "cgroups::oom_kill_step_terminates_the_whole_step";
     "mem-update" ["mem_update_delay" "mem_update_margin"]
         refused!(ESLURM_NOT_SUPPORTED, desc: is_nonzero(desc.mem_update_delay), ""),
-        "needs a step manager",
+        "the memory of a running job cannot be reduced",
         "options::unsupported_values_are_refused_by_name";
     "x11" ["x11" "x11_magic_cookie" "x11_target" "x11_target_port"] Honoured,
         "allocations only, with `PrologFlags=X11`; refused: X11 forwarding not available",

@@ -65,7 +65,11 @@ async fn run<E: Env>(daemon: NodeDaemon<E>, kind: &str, command: String, limit: 
         environment: vec![format!("SLURMD_NODENAME={node}"), format!("SLURM_NODE_NAME={node}")],
         limit,
     };
-    if let Err(text) = site_program::run_logged(daemon.env(), program).await {
+    let result = match kind {
+        "reboot" => site_program::run_detached(daemon.env(), program).await,
+        _ => site_program::run_logged(daemon.env(), program).await,
+    };
+    if let Err(text) = result {
         tracing::error!("{kind}: {text}");
     }
 }

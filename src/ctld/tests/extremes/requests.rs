@@ -7,7 +7,8 @@ use flurm_wire::messages::{
     StepComplete, StepInfoRequest, Suspend, TopJob, Trigger, Triggers, UpdateStep,
 };
 use flurm_wire::records::{
-    CronEntry, JobDesc, JobDescList, ReservationName, StatsRequest, StepCreate, UpdateReservation,
+    CronEntry, JobDesc, JobDescList, LaunchParams, ReservationName, StatsRequest, StepCreate,
+    UpdateReservation,
 };
 use flurm_wire::{Bits, JobRef, Message, NO_VAL, StepId, Text};
 
@@ -27,7 +28,8 @@ pub(super) fn job(draw: &mut Draw<'_>, jobs: &[u32]) -> JobDesc {
     let mut desc = JobDesc { time_limit: 30, ..JobDesc::default() };
     desc.min_nodes = draw.pick(&[1, 1, 2, 3]);
     desc.overcommit = draw.one_in(4).into();
-    desc.bitflags = if draw.one_in(3) { SPREAD_JOB } else { 0 };
+    desc.bitflags =
+        if draw.one_in(3) { SPREAD_JOB } else { flurm_base::slurm::job_flags::STEP_MANAGER };
     if draw.one_in(2) {
         desc.num_tasks = draw.u32();
     }
@@ -196,6 +198,11 @@ pub(super) fn step(draw: &mut Draw<'_>, running: &[u32]) -> Message {
             15 => step.flags = draw.u16().into(),
             _ => (step.name, step.submit_line) = (Some(draw.text()), Some(draw.text())),
         }
+    }
+    if draw.one_in(4) {
+        let (argv, env) = (vec![draw.text()], vec![draw.text(), draw.text()]);
+        step.launch_params = Some(LaunchParams { argv, env, ..LaunchParams::default() }.into());
+        step.flags |= flurm_model::step_flags::ASYNC;
     }
     Message::RequestJobStepCreate(step.into())
 }

@@ -108,7 +108,8 @@ async fn find_loss<E: Env>(daemon: &NodeDaemon<E>, inventory: &Inventory) -> Opt
         Err(error) => return Some(format!("the GPU driver does not answer: {error}")),
     };
     let mut lost = gres::missing_files(env, &inventory.gres).await;
-    lost.extend(inventory.detected.iter().filter(|file| !answering.contains(file)).cloned());
+    let is_lost = |file: &&String| detect != Detect::Off && !answering.contains(file);
+    lost.extend(inventory.detected.iter().filter(is_lost).cloned());
     (!lost.is_empty()).then(|| format!("lost device {}", Vec::from_iter(lost).join(",")))
 }
 

@@ -14,6 +14,9 @@ updates:
     ignore:
       # Its encoding is the format of all released state.
       - dependency-name: bincode
+      # Its types are in the released API of flurm-sim.
+      - dependency-name: toml
+        update-types: ["version-update:semver-major"]
   - package-ecosystem: github-actions
     directory: /
     schedule:

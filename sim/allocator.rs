@@ -12,9 +12,6 @@ use std::cell::Cell;
 use flurm_sim::heap;
 use libmimalloc_sys as mi;
 
-/// `mi_option_purge_delay` of mimalloc.h; -1 is never.
-const PURGE_DELAY: mi::mi_option_t = 15;
-
 const WORD: usize = size_of::<usize>();
 /// The largest block that is kept, in words.
 const WORDS_MAX: usize = 128;
@@ -118,8 +115,8 @@ unsafe impl GlobalAlloc for Mimalloc {
 /// Disables purging, and transparent huge pages, which add 50% to a world's memory without making
 /// it faster. Call before any simulation.
 pub(crate) fn settle() {
-    // SAFETY: only sets a mimalloc option.
-    unsafe { mi::mi_option_set(PURGE_DELAY, -1) }
+    // SAFETY: only sets a mimalloc option, for which -1 is never.
+    unsafe { mi::mi_option_set(mi::mi_option_purge_delay, -1) }
     // SAFETY: affects only future page allocations. A kernel without this option rejects it
     // harmlessly.
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) };

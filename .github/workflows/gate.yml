@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create cgroups, namespaces and mounts, and need an init that reaps their daemons.
       options: --privileged --cgroupns=host --init
     steps:
@@ -32,6 +32,9 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
+        with:
+          node-version: 26
       - name: Prepare the toolchain
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"

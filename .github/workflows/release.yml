@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The checks and the image need mounts and namespaces.
       options: --privileged --init
     steps:

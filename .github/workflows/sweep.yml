@@ -25,7 +25,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     outputs:
       first: ${{ steps.seed.outputs.first }}
     steps:

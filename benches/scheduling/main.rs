@@ -70,7 +70,7 @@ fn report(
     let trace = SwfTrace::parse(&text)?;
     let cpus = trace.cpus.or(trace.jobs.iter().map(|job| job.spec.size.cpus_min).max());
     let cpus = cpus.ok_or("has no job")?.max(1);
-    let guessed = Some(cpus / NODE_CPUS).filter(|_| cpus > SERIAL_NODES_MAX);
+    let guessed = (cpus > SERIAL_NODES_MAX).then_some(cpus / NODE_CPUS);
     let nodes = trace.nodes.or(guessed).filter(|nodes| cpus.is_multiple_of(*nodes)).unwrap_or(cpus);
     let site = Site::new(shape.unwrap_or((nodes, cpus / nodes)), 0);
     println!("\n{name}: {} jobs on {site}", trace.jobs.len());

@@ -103,7 +103,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         }
     }
-    let file = lz4_flex::compress_prepend_size(&codec::encode(&logs));
+    let file = lz4_flex::block::compress_prepend_size(&codec::encode(&logs));
     let entries: usize = logs.iter().map(|log| log.entries.len()).sum();
     println!("{output}: {} logs, {entries} entries, {} bytes", logs.len(), file.len());
     Ok(std::fs::write(output, file)?)

@@ -99,7 +99,7 @@ impl<'h> JobAction<'h> {
         let kill = |signal, flags| match (signal, flags) {
             (9, 0) => Some(Action::Cancel),
             (9, _) => None,
-            _ => Some(Action::Signal { signal, flags }).filter(|_| flags & !SIGNAL_FLAGS == 0),
+            _ => (flags & !SIGNAL_FLAGS == 0).then_some(Action::Signal { signal, flags }),
         };
         let is_plain = |id: StepId| id.sluid == 0;
         let (id, action) = match &exchange.request {

@@ -168,7 +168,7 @@ impl Request {
                 .map(license)
                 .collect::<Option<_>>()?,
             begin: time(desc.begin_time)?,
-            deadline: Some(time(desc.deadline)?).filter(|_| desc.deadline.0 != 0),
+            deadline: (desc.deadline.0 != 0).then_some(time(desc.deadline)?),
             may_requeue: match desc.requeue {
                 NO_VAL16 => site.options.number("JobRequeue") != Some(0),
                 flag => flag != 0,

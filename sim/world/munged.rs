@@ -122,8 +122,8 @@ impl Credential {
             return None;
         }
         let digit = |digit: u8| char::from(digit).to_digit(16).map(|digit| digit as u8);
-        let byte = |pair: &[u8]| Some(digit(pair[0])? << 4 | digit(pair[1])?);
-        let raw: Vec<u8> = hex.as_bytes().chunks_exact(2).map(byte).collect::<Option<_>>()?;
+        let byte = |pair: &[u8; 2]| Some(digit(pair[0])? << 4 | digit(pair[1])?);
+        let raw: Vec<u8> = hex.as_bytes().as_chunks().0.iter().map(byte).collect::<Option<_>>()?;
         let (body, sum) = raw.split_at_checked(raw.len().checked_sub(8)?)?;
         let sum = u64::from_be_bytes(sum.try_into().ok()?);
         if checksum(key, body) != sum {

@@ -249,12 +249,12 @@ impl Trace {
 /// A hash of bytes for the trace.
 pub fn digest_bytes(bytes: &[u8]) -> u64 {
     let mut hash = 0x243f_6a88_85a3_08d3_u64 ^ bytes.len() as u64;
-    let mut words = bytes.chunks_exact(8);
-    for word in &mut words {
-        let word = u64::from_le_bytes(word.try_into().expect("a chunk of eight"));
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        let word = u64::from_le_bytes(*word);
         hash = (hash.rotate_left(23) ^ word).wrapping_mul(0x9fb2_1c65_1e98_df25);
     }
-    for byte in words.remainder() {
+    for byte in rest {
         hash = (hash.rotate_left(9) ^ u64::from(*byte)).wrapping_mul(0x9fb2_1c65_1e98_df25);
     }
     hash ^ (hash >> 31)

@@ -2,9 +2,7 @@
 
 use std::path::PathBuf;
 
-const VARIADIC: &str = "spank_variadic.c";
-
-/// The functions of `spank.h`. `flurm-rt-tokio` defines those that [`VARIADIC`] does not.
+/// The functions of `spank.h`, which `flurm-rt-tokio` defines.
 const EXPORTED: [&str; 22] = [
     "slurm_debug",
     "slurm_debug2",
@@ -29,17 +27,12 @@ const EXPORTED: [&str; 22] = [
     "spank_symbol_supported",
     "spank_unsetenv",
 ];
-/// The Rust functions that [`VARIADIC`] calls.
-const CALLED: [&str; 2] = ["flurm_spank_get_item", "flurm_spank_log"];
 
 fn main() {
-    println!("cargo::rerun-if-changed={VARIADIC}");
+    println!("cargo::rerun-if-changed=build.rs");
     let link = |argument: String| println!("cargo::rustc-link-arg-bin=flurmstepd={argument}");
-    for object in cc::Build::new().file(VARIADIC).compile_intermediates() {
-        link(object.display().to_string());
-    }
     // No Rust code refers to them, so the linker would drop them.
-    for name in EXPORTED.iter().chain(&CALLED) {
+    for name in EXPORTED {
         link(format!("-Wl,--undefined={name}"));
     }
     let list = PathBuf::from(std::env::var_os("OUT_DIR").expect("cargo sets it")).join("exported");

@@ -568,7 +568,7 @@ impl<E: Env> Setup<E> {
         }
         let now = self.env.clock().monotonic();
         let due = |next: u64| (next <= now.0).then(|| (now + KEY_CHECK_INTERVAL).0);
-        self.next_key_check.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).ok()?;
+        self.next_key_check.try_update(Ordering::Relaxed, Ordering::Relaxed, due).ok()?;
         let mut settings = self.auth_settings(&self.conf()).await.ok()?;
         settings.keep_kinds_of(in_force.settings());
         let found = Auth::load(self.env.clone(), settings).await.ok()?;

@@ -92,11 +92,6 @@ pub(crate) async fn run_logged<E: Env>(env: &E, site: SiteProgram) -> Result<(),
     run_with(env, site, Kept::ForLog, || true).await.map(drop)
 }
 
-/// Like [`run`], for a program that may stop this daemon: it has no pipe to it and outlives it.
-pub(crate) async fn run_detached<E: Env>(env: &E, site: SiteProgram) -> Result<(), ProgramError> {
-    run_with(env, site, Kept::Detached, || true).await.map(drop)
-}
-
 /// Runs a program and returns its standard output, or the end of that.
 pub(crate) async fn output<E: Env>(env: &E, site: SiteProgram) -> Result<String, ProgramError> {
     run_with(env, site, Kept::Output, || true).await
@@ -106,8 +101,6 @@ pub(crate) async fn output<E: Env>(env: &E, site: SiteProgram) -> Result<String,
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kept {
     Nothing,
-    /// Nothing, and the program outlives the daemon.
-    Detached,
     /// Both streams, which are logged if it fails.
     ForLog,
     /// Its standard output.
@@ -132,8 +125,7 @@ async fn run_with<E: Env>(
         environment,
         container: Some(name),
         work_dir: proc.work_dir(),
-        detached: kept == Kept::Detached,
-        stdout: if matches!(kept, Kept::ForLog | Kept::Output) { Output::Pipe } else { Output::Null },
+        stdout: if kept == Kept::Nothing { Output::Null } else { Output::Pipe },
         stderr: if kept == Kept::Output { Output::Inherit } else { Output::SameAsStdout },
         ..Spawn::new(&program, argv)
     };

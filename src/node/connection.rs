@@ -24,8 +24,7 @@ fn table_address(addr: SocketAddr) -> String {
         IpAddr::V4(ip) => ip.octets().to_vec(),
         IpAddr::V6(ip) => ip.octets().to_vec(),
     };
-    let words =
-        bytes.chunks_exact(4).map(|word| u32::from_ne_bytes([word[0], word[1], word[2], word[3]]));
+    let words = bytes.as_chunks().0.iter().copied().map(u32::from_ne_bytes);
     let words: String = words.map(|word| format!("{word:08X}")).collect();
     format!("{words}:{:04X}", addr.port())
 }

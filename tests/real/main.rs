@@ -5,11 +5,7 @@
 //! [`flurm_tests::selection`] for the other variables.
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails is a failed test")]
-#![expect(
-    clippy::needless_borrow,
-    clippy::needless_borrows_for_generic_args,
-    reason = "some files are older than these lints"
-)]
+#![expect(clippy::needless_borrow, reason = "some files are older than this lint")]
 
 mod accounting;
 mod compatibility;

@@ -82,7 +82,7 @@ impl SubmitLimited {
         let mut wanted = ctx.plain_job(format!("c{}{KEY}{nth}", ctx.client), cpus, self.run);
         let is_untimed =
             self.untimed_percent > 0 && ctx.rng.range(1..=100) <= self.untimed_percent.into();
-        let minutes = Some(minutes).filter(|_| !is_untimed);
+        let minutes = (!is_untimed).then_some(minutes);
         (wanted.account, wanted.time_limit_min) = (Some(account.into()), minutes);
         let minutes = minutes.unwrap_or(0);
         let mut is_too_large = false;

@@ -143,7 +143,7 @@ enum Command {
     Backup(operate::backup::Options),
     /// Rebuild a stopped cluster from a backup
     ///
-    /// Run it on one controller's host; the others join with empty data directories.
+    /// Run it on one controller's host; the others then need `flurm rejoin`.
     /// Asks for confirmation unless the data directory is empty.
     #[command(verbatim_doc_comment)]
     Restore {
@@ -154,7 +154,7 @@ enum Command {
     },
     /// Rebuild a cluster that has lost its quorum from one stopped controller
     ///
-    /// Run it on that controller's host; the others join with empty data directories.
+    /// Run it on that controller's host; the others then need `flurm rejoin`.
     /// Says what may be lost, and changes nothing without confirmation.
     #[command(verbatim_doc_comment)]
     Recover {

@@ -218,9 +218,9 @@ impl Builder<'_> {
                     let text = format!("is ignored because {node} is set too");
                     self.report.warning(fields.place(cpu), cpu, text);
                 }
-                Some(Memory::PerNode(mib)).filter(|_| mib > 0)
+                (mib > 0).then_some(Memory::PerNode(mib))
             }
-            (None, Some(mib)) => Some(Memory::PerCpu(mib)).filter(|_| mib > 0),
+            (None, Some(mib)) => (mib > 0).then_some(Memory::PerCpu(mib)),
             (None, None) => None,
         }
     }

@@ -44,7 +44,7 @@ impl Target {
 
     /// Targets the record with the SLUID of `id`, or without one its job ID.
     pub(crate) fn of(id: StepId) -> Self {
-        let attempt = Some(AttemptId(id.sluid)).filter(|_| id.sluid != 0);
+        let attempt = (id.sluid != 0).then_some(AttemptId(id.sluid));
         Self { attempt, ..Self::number(id.job_id) }
     }
 

@@ -84,7 +84,7 @@ pub(super) async fn send<E: Env>(
             return Ok(());
         }
         if overflow.is_none() {
-            let mut compressed = lz4_flex::compress_prepend_size(&page.bytes);
+            let mut compressed = lz4_flex::block::compress_prepend_size(&page.bytes);
             compressed.shrink_to_fit();
             buffered += compressed.len();
             head.push(compressed);
@@ -115,7 +115,7 @@ async fn stream_pages<E: Env>(
     let (deadline, mut head) = (env.clock().monotonic() + SEND_MAX, head.into_iter());
     loop {
         if let Some(compressed) = head.next() {
-            let page = lz4_flex::decompress_size_prepended(&compressed);
+            let page = lz4_flex::block::decompress_size_prepended(&compressed);
             bytes.extend(page.expect("this function's caller compressed it"));
         } else if let Some((view, query)) = rest.take()
             && let Some(page) = next_page(&view, query, release).await?

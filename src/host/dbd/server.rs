@@ -209,7 +209,7 @@ impl Server {
         };
         let is_controller = caller.is_daemon && init.port != 0;
         // A controller keeps its connection open, and repeats what was not acknowledged.
-        let _active = Some(active).filter(|_| !caller.is_daemon || init.port == 0);
+        let _active = (!caller.is_daemon || init.port == 0).then_some(active);
         Session::new(self, backend, caller, host, is_controller).run(stream).await;
     }
 }

@@ -114,7 +114,7 @@ async fn tool<E: Env>(
         drop(active);
         return admin::serve_query(daemon, &mut stream, query).await;
     }
-    let _active = Some(active).filter(|_| !matches!(request, Ok(Request::Reload { .. })));
+    let _active = (!matches!(request, Ok(Request::Reload { .. }))).then_some(active);
     admin::serve(daemon, &mut stream, request).await;
 }
 

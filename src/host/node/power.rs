@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flurm_ctld::{checks_at_start, is_for_run};
-use flurm_rt::Env;
+use flurm_rt::{Env, Output, Proc, Spawn};
 use flurm_wire::Errno;
 use flurm_wire::messages::RebootNodes;
 
@@ -11,9 +11,6 @@ use crate::net::rpc::TRY_AGAIN;
 use crate::node::state::NodeDaemon;
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
-
-/// Timeout of `RebootProgram`.
-const REBOOT_MAX: Duration = Duration::from_secs(600);
 
 /// Reboots this machine. An order addressed to an earlier run has already been carried out.
 pub(crate) fn reboot<E: Env>(daemon: &NodeDaemon<E>, order: &RebootNodes) -> Errno {
@@ -30,11 +27,29 @@ pub(crate) fn reboot<E: Env>(daemon: &NodeDaemon<E>, order: &RebootNodes) -> Err
         {
             return;
         }
-        let command = daemon.setup().conf().text("RebootProgram").to_owned();
-        tracing::info!("rebooting this node: {command}");
-        run(daemon, "reboot", command, REBOOT_MAX).await;
+        start_reboot_program(&daemon).await;
     });
     Errno::SLURM_SUCCESS
+}
+
+/// The program is detached, since it may stop this daemon before it reboots the machine.
+async fn start_reboot_program<E: Env>(daemon: &NodeDaemon<E>) {
+    let command = daemon.setup().conf().text("RebootProgram").to_owned();
+    tracing::info!("rebooting this node: {command}");
+    let argv: Vec<String> = command.split_whitespace().map(str::to_owned).collect();
+    let Some(program) = argv.first().cloned() else { return };
+    let proc = daemon.env().proc();
+    let spawn = Spawn {
+        environment: environment(daemon),
+        work_dir: proc.work_dir(),
+        stdout: Output::Inherit,
+        stderr: Output::Inherit,
+        detached: true,
+        ..Spawn::new(program, argv)
+    };
+    if let Err(error) = proc.spawn(spawn).await {
+        tracing::error!("reboot: {command}: {error}");
+    }
 }
 
 /// Runs the startup health check before registration, so that it can drain the node first.
@@ -53,23 +68,19 @@ pub(crate) async fn check<E: Env>(daemon: NodeDaemon<E>) {
         return;
     }
     let limit = Duration::from_secs(conf.number("HealthCheckTimeout").unwrap_or(60).max(1));
-    run(daemon, "health", command, limit).await;
-}
-
-async fn run<E: Env>(daemon: NodeDaemon<E>, kind: &str, command: String, limit: Duration) {
-    let node = daemon.conf().name.clone();
     let program = SiteProgram {
-        container: format!("{}_{node}_{kind}", daemon.setup().cluster_realm()),
+        container: format!("{}_{}_health", daemon.setup().cluster_realm(), daemon.conf().name),
         command,
         arguments: Vec::new(),
-        environment: vec![format!("SLURMD_NODENAME={node}"), format!("SLURM_NODE_NAME={node}")],
+        environment: environment(&daemon),
         limit,
     };
-    let result = match kind {
-        "reboot" => site_program::run_detached(daemon.env(), program).await,
-        _ => site_program::run_logged(daemon.env(), program).await,
-    };
-    if let Err(text) = result {
-        tracing::error!("{kind}: {text}");
+    if let Err(error) = site_program::run_logged(daemon.env(), program).await {
+        tracing::error!("health: {error}");
     }
+}
+
+fn environment<E: Env>(daemon: &NodeDaemon<E>) -> Vec<String> {
+    let node = &daemon.conf().name;
+    vec![format!("SLURMD_NODENAME={node}"), format!("SLURM_NODE_NAME={node}")]
 }

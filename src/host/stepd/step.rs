@@ -204,7 +204,7 @@ impl<'a, E: Env> Step<'a, E> {
         let mut inputs = BTreeMap::new();
         let mut children = Vec::new();
         let mut prepared = Box::pin(step.launcher.prepare_together(container)).await.into_iter();
-        for local_id in 0..order.tasks.len() {
+        for (local_id, task) in order.tasks.iter().enumerate() {
             let started = match prepared.next() {
                 Some(spawn) => async { step.launcher.start(local_id, spawn?).await }.await,
                 None => step.launcher.start_bound(local_id, container).await,
@@ -221,7 +221,7 @@ impl<'a, E: Env> Step<'a, E> {
                 Err(StartError::Node(errno, text)) => return Err((errno, text)),
             };
             if let Some(pipe) = child.take_pipe(Standard::Input) {
-                inputs.insert(narrow(order.tasks[local_id]), pipe);
+                inputs.insert(narrow(*task), pipe);
             }
             step.launcher.report_binding(local_id, child.pid()).await;
             step.forward_output(&mut child, local_id);

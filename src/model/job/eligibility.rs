@@ -100,7 +100,7 @@ impl Cluster {
         if self.accrues_always() {
             // A refused job has one only if it was counted against limits, which follows selection.
             let is_counted = self.enforces_limits() && job.accrue != Some(NOT_ACCRUING);
-            return Some(job.submit).filter(|_| is_counted || !job.was_rejected());
+            return (is_counted || !job.was_rejected()).then_some(job.submit);
         }
         // The scheduler sets it, and Slurm starts an allocation, or refuses a job, without that.
         let is_prompt = job.start.is_some_and(|start| start.since(job.submit).as_secs() == 0);

@@ -38,7 +38,7 @@ fn line_length(text: &[u8]) -> usize {
 }
 
 fn common_prefix(one: &[u8], other: &[u8]) -> usize {
-    let chunks = one.chunks_exact(CHUNK).zip(other.chunks_exact(CHUNK));
+    let chunks = one.as_chunks::<CHUNK>().0.iter().zip(other.as_chunks::<CHUNK>().0);
     let equal = CHUNK * chunks.take_while(|(one, other)| one == other).count();
     equal + one[equal..].iter().zip(&other[equal..]).take_while(|(one, other)| one == other).count()
 }

@@ -432,7 +432,7 @@ fn bounds_until<'a>(
                 let anywhere = flurm_base::planted::is("model_starts_reserved_jobs_anywhere");
                 if !anywhere && !own.has(flags::ANY_NODES) {
                     bounds.only = Some(own.nodes.iter().cloned().collect());
-                    bounds.parts_own = Some(own.name.clone()).filter(|_| !own.parts.is_empty());
+                    bounds.parts_own = (!own.parts.is_empty()).then(|| own.name.clone());
                 }
             }
             Some(own)

@@ -91,7 +91,7 @@ pub fn add_detected_devices(
     let configured = configured(node).into_iter().filter(|part| part.name == GPU);
     let configured: Vec<_> = configured.map(|part| (part.kind, part.count)).collect();
     let flag = if detect == Detect::Rsmi { "amd_gpu_env" } else { "nvidia_gpu_env" };
-    let flag = Some(flag).filter(|_| detect != Detect::Off);
+    let flag = (detect != Detect::Off).then_some(flag);
     let faults = gpus::merge_devices(lines, &configured, found, topology, flag);
     if lines.iter().all(|line| line.name != GPU) {
         // Without a line, slurm.conf's count would be registered.

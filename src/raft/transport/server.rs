@@ -104,7 +104,7 @@ impl<'a> Counted<'a> {
     /// Increments `count`; `None` if it has reached `max`.
     pub(crate) fn enter(count: &'a AtomicUsize, max: usize) -> Option<Self> {
         let entered = count
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |now| {
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |now| {
                 if now < max { Some(now + 1) } else { None }
             })
             .is_ok();

@@ -155,31 +155,31 @@ unsafe fn store(place: *mut c_void, value: &Value) -> Result<(), c_int> {
     Ok(())
 }
 
-/// Receives the arguments of the variadic function: the PID or task ID to translate, if the item
-/// takes one, and the pointers for the results.
+/// Takes the PID or task ID to translate, if the item has one, and then the pointers for the results.
 ///
 /// # Safety
-/// The pointers have the types that spank.h lists for the item.
+/// The arguments have the types that spank.h lists for the item.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn flurm_spank_get_item(
+unsafe extern "C" fn spank_get_item(
     handle: *mut c_void,
     which: c_int,
-    key: u32,
-    first: *mut c_void,
-    second: *mut c_void,
+    mut arguments: ...
 ) -> c_int {
+    let translates = (item::JOB_PID_TO_GLOBAL_ID..=item::JOB_GLOBAL_TO_LOCAL_ID).contains(&which);
+    // SAFETY: guaranteed by the caller.
+    let key = if translates { unsafe { arguments.next_arg::<u32>() } } else { 0 };
+    let mut pointer = |is_passed| match is_passed {
+        // SAFETY: guaranteed by the caller.
+        true => unsafe { arguments.next_arg::<*mut c_void>() },
+        false => std::ptr::null_mut(),
+    };
+    let first = pointer((0..=item::JOB_ARRAY_TASK_ID).contains(&which));
+    let second = pointer(matches!(which, item::JOB_ARGV | item::JOB_SUPPLEMENTARY_GIDS));
     // SAFETY: guaranteed by the caller.
     state::with(handle, |state| unsafe {
         let (value, other) = look_up(state, which, key).inspect_err(|errno| {
             // Plugins that ignore the error get Slurm's value for "no task".
-            let is_id = matches!(
-                which,
-                item::TASK_ID
-                    | item::JOB_PID_TO_GLOBAL_ID
-                    | item::JOB_PID_TO_LOCAL_ID
-                    | item::JOB_LOCAL_TO_GLOBAL_ID
-                    | item::JOB_GLOBAL_TO_LOCAL_ID
-            );
+            let is_id = translates || which == item::TASK_ID;
             if state.step().is_ok() && (is_id || *errno == code::NOT_TASK) {
                 let _ = store(first, &Value::Int(if is_id { u32::MAX } else { 0 }));
             }

@@ -1,9 +1,9 @@
 //! `slurm_error`, `slurm_info` and the other logging functions.
 //!
 //! Every message goes to the node's log. Errors and `slurm_spank_log` also go to the user.
-#![expect(unsafe_code, reason = "exports a function to C")]
+#![expect(unsafe_code, reason = "exports functions to C")]
 
-use std::ffi::{c_char, c_int};
+use std::ffi::{VaList, c_char, c_int};
 use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::sync::OnceLock;
@@ -16,11 +16,12 @@ use rustix::net::SendFlags;
 
 use crate::spank::strings;
 
-/// Levels, as numbered in the C half of these functions.
+/// Levels, as a child sends them.
 const ERROR: u8 = 0;
 const USER: u8 = 1;
 const INFO: u8 = 2;
 const DEBUG: u8 = 3;
+const TRACE: u8 = 4;
 /// Longest message that a child can send to the log, bytes.
 const MESSAGE_MAX: usize = 16 << 10;
 /// Maximum text for the user from one callback, bytes.
@@ -108,13 +109,52 @@ fn trace(level: u8, text: &str) {
     }
 }
 
-/// Receives a formatted message from the variadic functions.
+unsafe extern "C" {
+    fn vasprintf(text: *mut *mut c_char, format: *const c_char, arguments: VaList<'_>) -> c_int;
+}
+
+/// Keeps errno, which callers report with `%m` and examine afterwards.
 ///
 /// # Safety
-/// `text` is a C string.
+/// `format` is a `printf` format that matches `arguments`.
+unsafe fn write_formatted(level: u8, format: *const c_char, arguments: VaList<'_>) {
+    // SAFETY: the caller guarantees the format. On success, `text` is a C string from `malloc`.
+    unsafe {
+        let (errno, mut text) = (*libc::__errno_location(), std::ptr::null_mut());
+        if vasprintf(&raw mut text, format, arguments) >= 0 {
+            let message = from_bytes(strings::bytes(text).unwrap_or_default());
+            write(level, message.trim_end_matches('\n'));
+            libc::free(text.cast());
+        }
+        *libc::__errno_location() = errno;
+    }
+}
+
+macro_rules! loggers {
+    ($($name:ident: $level:expr,)*) => {$(
+        #[unsafe(no_mangle)]
+        unsafe extern "C" fn $name(format: *const c_char, arguments: ...) {
+            // SAFETY: spank.h requires a format that matches its arguments.
+            unsafe { write_formatted($level, format, arguments) }
+        }
+    )*};
+}
+
+loggers! {
+    slurm_error: ERROR,
+    slurm_spank_log: USER,
+    slurm_info: INFO,
+    slurm_verbose: DEBUG,
+    slurm_debug: DEBUG,
+    slurm_debug2: TRACE,
+    slurm_debug3: TRACE,
+}
+
 #[unsafe(no_mangle)]
-unsafe extern "C" fn flurm_spank_log(level: c_int, text: *const c_char) {
-    // SAFETY: guaranteed by the caller.
-    let text = from_bytes(unsafe { strings::bytes(text) }.unwrap_or_default());
-    write(u8::try_from(level).unwrap_or(u8::MAX), text.trim_end_matches('\n'));
+unsafe extern "C" fn slurm_fatal(format: *const c_char, arguments: ...) {
+    // SAFETY: as above; `_exit` runs no code of this process.
+    unsafe {
+        write_formatted(ERROR, format, arguments);
+        libc::_exit(1)
+    }
 }

@@ -122,7 +122,7 @@ impl<'a> Pass<'a> {
         };
         let tried = match reason {
             Reason::QosNotAllowed => limit().filter(|_| !is_behind()).or(Some(reason)),
-            Reason::AccountNotAllowed => limit().or(Some(reason).filter(|_| !is_behind())),
+            Reason::AccountNotAllowed => limit().or((!is_behind()).then_some(reason)),
             Reason::PartitionConfig if self.is_paused(partition) => Some(job.reason),
             Reason::PartitionConfig => limit(),
             _ => None,

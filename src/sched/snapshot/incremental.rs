@@ -114,7 +114,7 @@ impl IncrementalSnapshot {
         let leaves = &mut self.snapshot.leaves;
         for of_job in leaves.chunk_by(|one, other| one.job == other.job) {
             // The release of a job that is ending moves with the time.
-            changed.extend(Some(of_job[0].job).filter(|_| of_job[0].at <= now + ENDING));
+            changed.extend((of_job[0].at <= now + ENDING).then_some(of_job[0].job));
         }
         if changed.is_empty() {
             return;

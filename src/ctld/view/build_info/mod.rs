@@ -357,7 +357,7 @@ fn removed(info: &mut BuildInfo, release: Release) {
     info.get_env_timeout = GET_ENV_TIMEOUT;
     info.launch_type = Some("launch/slurm".to_owned());
     info.route_plugin = Some("route/default".to_owned());
-    info.power_plugin = Some(String::new()).filter(|_| release <= NONE_UNTIL);
+    info.power_plugin = (release <= NONE_UNTIL).then(String::new);
     info.core_spec_plugin = none("core_spec", release);
     info.ext_sensors_type = none("ext_sensors", release);
 }

@@ -113,7 +113,7 @@ pub(super) fn partition_limit(job: &Job, conf: &PartitionConf, reason: Reason) -
     Some(Finding {
         resource: Some(String::from(if is_time { "time" } else { "node" })),
         needed: needed.map(u64::from),
-        available: Some(limit.into()).filter(|_| name != "MinNodes"),
+        available: (name != "MinNodes").then(|| limit.into()),
         limit_name: Some(name.to_owned()),
         limit: Some(limit.into()),
         place: Some(place),

@@ -26,7 +26,7 @@ impl SuspensionSearch {
 
     fn add(&mut self, range: Interval, seconds: i64) {
         if seconds >= range.1 - range.0 {
-            self.found.extend(Some(range).filter(|_| range.0 < range.1));
+            self.found.extend((range.0 < range.1).then_some(range));
         } else if seconds > 0 {
             self.open.push((range, seconds));
         }

@@ -150,7 +150,7 @@ impl Filter {
     /// Returns the entries of `--jobs` that name `job`.
     pub(super) fn selections<'a>(&'a self, job: &'a Job) -> impl Iterator<Item = &'a SelectedStep> {
         let leader = Some(job.leader_id).filter(|id| *id != 0 && *id != job.job_id);
-        let sluid = Some(job.sluid).filter(|_| self.has(cond::DUPLICATES));
+        let sluid = self.has(cond::DUPLICATES).then_some(job.sluid);
         let keys = [Some(job.job_id), leader].into_iter().flatten().map(Selector::Id);
         let keys =
             keys.chain([Some(job.db_index), sluid].into_iter().flatten().map(Selector::Sluid));

@@ -74,14 +74,16 @@ pub(super) fn next_entries(
 /// The form of a write in the outbox. A large transaction of sacctmgr fits one Raft entry only when
 /// compressed.
 pub(super) fn pack(write: &Write) -> Vec<u8> {
-    lz4_flex::compress_prepend_size(&write::encode(write))
+    lz4_flex::block::compress_prepend_size(&write::encode(write))
 }
 
 fn unpack(bytes: &[u8]) -> Result<Write, StoreError> {
     let unreadable =
         |error: lz4_flex::block::DecompressError| StoreError::Unreadable(error.to_string());
     let (length, block) = lz4_flex::block::uncompressed_size(bytes).map_err(unreadable)?;
-    write::decode(&lz4_flex::decompress(block, length.min(WRITE_BYTES_MAX)).map_err(unreadable)?)
+    write::decode(
+        &lz4_flex::block::decompress(block, length.min(WRITE_BYTES_MAX)).map_err(unreadable)?,
+    )
 }
 
 /// Reads a cluster's tables as its controller would over the network.

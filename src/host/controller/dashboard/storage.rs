@@ -151,7 +151,7 @@ async fn read<E: Env>(
         true => 0,
         false => controller.setup().conf().private_data | private_data_of(client).await?,
     };
-    let own = Some(caller.identity.uid).filter(|_| hidden & private_data::JOBS != 0);
+    let own = (hidden & private_data::JOBS != 0).then_some(caller.identity.uid);
     let cluster = cluster_name(controller);
     match report {
         Report::Finished(period, user) => {

@@ -40,14 +40,15 @@ pub(crate) enum Plan<'a> {
 impl Plan<'_> {
     pub(super) fn encode(&self, version: u8) -> Vec<u8> {
         let encoded = codec::in_version(version, || codec::encode(self));
-        [&[version][..], &lz4_flex::compress_prepend_size(&encoded)].concat()
+        [&[version][..], &lz4_flex::block::compress_prepend_size(&encoded)].concat()
     }
 
     /// Returns `None` if the bytes are damaged.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let (version, packed) = bytes.split_first()?;
         let (length, block) = lz4_flex::block::uncompressed_size(packed).ok()?;
-        let encoded = lz4_flex::decompress(block, length.min(block.len() * RATIO_MAX)).ok()?;
+        let encoded =
+            lz4_flex::block::decompress(block, length.min(block.len() * RATIO_MAX)).ok()?;
         codec::decode_version(*version, &encoded).ok()
     }
 }

@@ -81,7 +81,7 @@ async fn read<E: Env>(
         gid: job.owner.gid,
         groups: job.groups,
         path: path.clone(),
-        position: Some(position).filter(|_| cursor.is_some() || !query.is_tail),
+        position: (cursor.is_some() || !query.is_tail).then_some(position),
     };
     let reply = ask_node(controller, &files.node, NodeQuery::Output(request), NODE_WAIT).await;
     let place = format!("{} on {}", path.join(&files.node), files.node);

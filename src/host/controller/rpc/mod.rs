@@ -1,4 +1,5 @@
 //! The request path: decode, look up, decide, commit, reply.
+#![expect(clippy::result_large_err, reason = "the error is the reply, which is moved anyway")]
 
 pub(crate) mod admission;
 pub(crate) mod allocations;

@@ -120,12 +120,12 @@ async fn serve<E: Env>(
 
 /// Rolls up usage, and archives and purges old records. Never returns.
 async fn maintain<E: Env>(daemon: &Daemon<E>) {
-    for round in 0_u64.. {
+    for round in (0..PURGE_EVERY).cycle() {
         if let Err(refusal) = roll_up(daemon).await {
             daemon.metrics.failed_maintenance.inc();
             tracing::error!("could not roll up usage: {refusal}");
         }
-        if round % PURGE_EVERY == 0
+        if round == 0
             && let Err(refusal) = archive::enforce_retention(daemon).await
         {
             daemon.metrics.failed_maintenance.inc();

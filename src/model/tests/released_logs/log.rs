@@ -41,6 +41,6 @@ impl Log {
 
 /// Reads a file: the logs in the encoding of [`codec`], as one LZ4 block.
 pub(crate) fn read(file: &[u8]) -> Vec<Log> {
-    let bytes = lz4_flex::decompress_size_prepended(file).expect("the file is an LZ4 block");
+    let bytes = lz4_flex::block::decompress_size_prepended(file).expect("the file is an LZ4 block");
     codec::decode(&bytes).expect("the file holds logs")
 }

@@ -20,10 +20,10 @@ fn busy_cluster(nodes: usize, has_blocks: bool, ends: usize) -> Snapshot {
     (snapshot.planned_max, snapshot.near.connected) = (500, true);
     snapshot.near.block_size = if has_blocks { 4 } else { 0 };
     snapshot.near.wait_max = flurm_base::Span::secs(300);
-    for at in 0..nodes {
+    for (at, node) in snapshot.nodes.iter_mut().enumerate() {
         let way = if has_blocks { vec![at / 4] } else { vec![at / 16, nodes.div_ceil(16)] };
-        snapshot.nodes[at].way_up = way.into_iter().map(|it| it as u16).collect();
-        snapshot.nodes[at].features = vec![format!("f{}", at % 64)];
+        node.way_up = way.into_iter().map(|it| it as u16).collect();
+        node.features = vec![format!("f{}", at % 64)];
     }
     (0..nodes - 1).for_each(|at| occupy(&mut snapshot, at, CPUS, 100 + (at * 7 % ends) as u64));
     snapshot

@@ -95,10 +95,7 @@ impl<'a> Pass<'a> {
         let mut first = None;
         for partition in self.partitions_of(job) {
             let why = self.waits_for(job, partition).or(self.bounds(job, partition).err());
-            match why {
-                None => return None,
-                Some(reason) => first = first.or(Some(reason)),
-            }
+            first.get_or_insert(why?);
         }
         first.or(Some(Reason::PartitionConfig))
     }

@@ -46,7 +46,7 @@ fn scan(rng: &mut Rng, table: &'static Table, both: [&mut dyn Tx; 2]) {
         prefix: &prefix,
         from: next.map(|at| &low[*at]).filter(|_| below(rng, 3) == 0),
         to: next.map(|at| &high[*at]).filter(|_| below(rng, 3) == 0),
-        after: Some(&after[..]).filter(|_| below(rng, 2) == 0),
+        after: (below(rng, 2) == 0).then_some(&after[..]),
         descending: below(rng, 2) == 0,
         limit: below(rng, 12),
     };

@@ -26,7 +26,7 @@ pub(in crate::cli) enum Command {
     ///
     ///   eval "$(flurm dev up)"
     ///
-    /// The address of the web dashboard, with a token, goes to standard error.
+    /// A sign-in link for the web dashboard goes to standard error.
     /// Without root, only the caller can use the cluster. Needs munged to be installed.
     #[command(verbatim_doc_comment)]
     Up {

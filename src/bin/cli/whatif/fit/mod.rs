@@ -202,8 +202,8 @@ fn restrict_node_lists(
 fn free_tasks(parts: &[Part<'_>], spec: &JobSpec) -> Option<(u64, Option<Memory>)> {
     let (first, size) = (&parts[0].share, &spec.size);
     let grain = parts.iter().map(|part| part.class.grain).max()?;
-    let stated = Some(u64::from(size.cpus_per_task_or_default()))
-        .filter(|_| size.tasks > Some(size.nodes_min));
+    let stated =
+        (size.tasks > Some(size.nodes_min)).then_some(u64::from(size.cpus_per_task_or_default()));
     let each = stated.filter(|it| it.is_multiple_of(grain)).unwrap_or(grain);
     let is_divisible = |part: &Part<'_>| {
         part.share.cpus.is_multiple_of(grain) && grain.is_multiple_of(part.class.grain)

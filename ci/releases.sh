@@ -20,3 +20,8 @@ build_commit() { # commit, directory, command that changes the sources...
         ln -s target/debug bin
     )
 }
+
+# Prints rustc's options for the directories of all libraries of a build.
+search_paths() { # file of cargo's messages
+    grep -oE '"/[^"]*\.(rlib|rmeta|so)"' "$1" | sed -E 's|^"(.*)/[^/]*$|-Ldependency=\1|' | sort -u
+}

@@ -174,6 +174,9 @@ pub trait ClientApi: Send {
         Box::pin(async { vec![Response::Refused(0); wanted.len()] })
     }
 
+    /// Speaks the newest release from now on.
+    fn use_newest_release(&mut self) {}
+
     /// Runs swait, and returns whether it has succeeded within `patience`.
     fn wait_for_steps(&mut self, _job: u32, _patience: Nanos) -> ClientFuture<'_, bool> {
         Box::pin(async { false })

@@ -522,6 +522,10 @@ impl<E: Env> ClientApi for SlurmClient<E> {
         })
     }
 
+    fn use_newest_release(&mut self) {
+        self.release = Release::NEWEST;
+    }
+
     fn wait_for_steps(&mut self, job: u32, patience: Nanos) -> ClientFuture<'_, bool> {
         let waited = E::Rt::timeout(Duration::from_nanos(patience), self.swait(job));
         Box::pin(async { matches!(waited.await, Ok(Some(()))) })

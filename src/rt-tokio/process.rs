@@ -105,7 +105,11 @@ impl Processes {
             if !spawn.detached && !is_fork_server {
                 return Plan::new(spawn, Default::default(), mark);
             }
-            // A step daemon outlives the node daemon, so it leaves that daemon's cgroup.
+            // It outlives the node daemon, so it leaves that daemon's cgroup.
+            let lists = placement.enter_as_step_daemon().map_err(in_fork)?;
+            if spawn.nursery.is_none() && !is_fork_server {
+                return Plan::new(spawn, (lists, None), mark);
+            }
             let mut spawn = spawn.clone();
             spawn.environment.extend(placement.variable());
             #[expect(clippy::disallowed_methods, reason = "the runtime's own variable")]
@@ -117,7 +121,6 @@ impl Processes {
             if let Ok(item) = std::env::var("FLURM_IGNORE") {
                 spawn.environment.push(format!("FLURM_IGNORE={item}"));
             }
-            let lists = placement.enter_as_step_daemon().map_err(in_fork)?;
             return Plan::new(&spawn, (lists, None), mark);
         };
         let container = SystemContainer::open(placement, name, &self.usages).map_err(in_fork)?;

@@ -38,6 +38,8 @@ prepare_auto_config() { # directory, root, flurm|slurm, file of the test
     mount -t tmpfs tmpfs "$daemons"
     # A test that configures cgroups must not change those of the machine.
     mount -t tmpfs tmpfs /sys/fs/cgroup
+    # A reboot program has no SLURM_CONF, so a slurmd that it starts reads the default file.
+    ! grep -q RebootProgram "$4" || mount --bind "$1/etc" "$2/etc/slurm"
     mkdir /run/munge
     (umask 077 && head -c 128 /dev/urandom > /run/munge/key)
     munged --force --key-file=/run/munge/key --log-file=/run/munge/log --seed-file=/run/munge/seed

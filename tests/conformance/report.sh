@@ -47,7 +47,7 @@ if [ "$release" = 22.05 ]; then
     suite="Slurm 22.05.9's Expect and Python tests, with Debian's 22.05 clients."
 else
     option=current other='[suite of 22.05](conformance-22.05.md)'
-    suite="the Python tests of Slurm's master branch (August 2026), with Debian's 26.05 clients, as an unprivileged user. Those that
+    suite="the Python tests of Slurm's master branch (cbbe393367, August 2026), with Debian's 26.05 clients, as an unprivileged user. Those that
 need other settings or nodes run with \`--auto-config\`, where the suite configures and starts the daemons itself."
 fi
 

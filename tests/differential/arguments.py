@@ -31,7 +31,7 @@ def build_parser() -> argparse.ArgumentParser:
     add("--seed", type=int, default=1, help="default: %(default)s")
     add("--jobs", type=positive, default=100, help="how many to draw (default: %(default)s)")
     add("--first", type=int, default=0, metavar="N", help="skip the seed's first N jobs")
-    add("--topology", action="store_true", help="draw clusters with switches, blocks, rings or a torus")
+    add("--topology", action="store_true", help="draw clusters with a topology")
     add("--differing", action="store_true", help="only those that differed when they last ran")
     add("--job", action="append", help="such as 'sbatch -N2; srun -n1 &; srun -n1'; repeatable")
     add("--cluster", default="threads", help=f"for --job: SEED/CLUSTER, {', '.join(PRESETS)}")

@@ -12,7 +12,7 @@ from typing import Any
 Json = Any
 
 # The version of rustdoc's JSON that this package was written for.
-FORMAT_VERSION = 57
+FORMAT_VERSION = 61
 # Marker traits that stable Rust cannot name, or that few callers rely on.
 IGNORED_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 IGNORED_TRAITS |= {"RefUnwindSafe", "UnwindSafe", "Unpin"}
@@ -50,6 +50,7 @@ class Build:
         self.root = root
         self.programs: dict[str, Path] = {}
         self.libraries: dict[str, Path] = {}
+        self.directories: set[Path] = set()
         # A dependency of build scripts may be built a second time, with fewer features.
         artifacts = (it for it in messages if "filenames" in it and not it["profile"]["test"])
         for artifact in sorted(artifacts, key=lambda it: len(it["features"])):
@@ -57,6 +58,7 @@ class Build:
                 self.programs[artifact["target"]["name"]] = Path(artifact["executable"])
             elif artifact["target"]["kind"] != ["custom-build"]:
                 self.libraries[artifact["package_id"]] = Path(artifact["filenames"][-1])
+                self.directories.add(self.libraries[artifact["package_id"]].parent)
 
     def crates(self) -> list[Json]:
         """Documents every library of the workspace."""
@@ -76,7 +78,7 @@ class Build:
 
     def _document(self, package: Json, target: Json, node: Json) -> Json:
         options = [f"--crate-type={target['kind'][0]}", "--extern=proc_macro"]
-        options += [f"-Ldependency={it}" for it in {it.parent for it in self.libraries.values()}]
+        options += [f"-Ldependency={it}" for it in self.directories]
         for dependency in node["deps"]:
             if any(use["kind"] is None for use in dependency["dep_kinds"]):
                 options.append(f"--extern={dependency['name']}={self.libraries[dependency['pkg']]}")

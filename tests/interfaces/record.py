@@ -42,7 +42,8 @@ def read(directory: Path) -> set[Fact]:
         options = ["--no-color", "--no-renames", "--no-ext-diff", "--diff-filter=MD", "--", "."]
         run = subprocess.run(["git", *command, *options], cwd=directory, capture_output=True)
         lines += re.findall(r"^-(\w.*)", run.stdout.decode(), re.MULTILINE)
-    return set(parse(lines))
+    # The releases were recorded before `Infallible` became an alias of `!`.
+    return set(parse(re.sub(r"\bInfallible\b", "never", line) for line in lines))
 
 
 def rename(facts: Iterable[Fact], aliases: dict[str, str]) -> Iterator[Fact]:

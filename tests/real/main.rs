@@ -4,7 +4,6 @@
 //! to verify that they describe Slurm's behaviour; tests specific to FLURM are then skipped. See
 //! [`flurm_tests::selection`] for the other variables.
 
-#![expect(clippy::unwrap_used, reason = "a helper that fails is a failed test")]
 #![expect(clippy::needless_borrow, reason = "some files are older than this lint")]
 
 mod accounting;

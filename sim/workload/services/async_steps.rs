@@ -94,6 +94,7 @@ impl Workload for QueueSteps {
 
     fn start(&self, mut ctx: ClientContext) -> TaskFuture {
         let what = self.clone();
+        ctx.api.use_newest_release();
         Box::pin(async move {
             for number in 0..ctx.share(what.allocations) {
                 let key = format!("a{}-{number}", ctx.client);

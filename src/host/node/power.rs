@@ -22,22 +22,23 @@ pub(crate) fn reboot<E: Env>(daemon: &NodeDaemon<E>, order: &RebootNodes) -> Err
     }
     let (daemon, features) = (daemon.clone(), order.features.clone());
     detach::<E>(async move {
-        if let Some(names) = features
-            && !Box::pin(super::features::activate(&daemon, &names)).await
+        if let Some(names) = &features
+            && !Box::pin(super::features::activate(&daemon, names)).await
         {
             return;
         }
-        start_reboot_program(&daemon).await;
+        start_reboot_program(&daemon, features).await;
     });
     Errno::SLURM_SUCCESS
 }
 
 /// The program is detached, since it may stop this daemon before it reboots the machine.
-async fn start_reboot_program<E: Env>(daemon: &NodeDaemon<E>) {
+async fn start_reboot_program<E: Env>(daemon: &NodeDaemon<E>, features: Option<String>) {
     let command = daemon.setup().conf().text("RebootProgram").to_owned();
     tracing::info!("rebooting this node: {command}");
-    let argv: Vec<String> = command.split_whitespace().map(str::to_owned).collect();
+    let mut argv: Vec<String> = command.split_whitespace().map(str::to_owned).collect();
     let Some(program) = argv.first().cloned() else { return };
+    argv.extend(features);
     let proc = daemon.env().proc();
     let spawn = Spawn {
         environment: environment(daemon),

@@ -23,7 +23,7 @@ fn ranks_follow_the_topology_of_the_partition() {
         [("CR_Core", "n1 n3 n2 n4"), ("CR_Core,CR_NO_DIST_TOPO_BLOCK", "n1 n2 n3 n4")]
     {
         let shape = ClusterSpec::small().nodes(4).line("PartitionName=own Nodes=ALL");
-        let shape = shape.line(&format!("SelectTypeParameters={parameters}"));
+        let shape = shape.line(format!("SelectTypeParameters={parameters}"));
         let cluster = Cluster::prepared(&shape, |dir| {
             fs::write(dir.join("topology.yaml"), TOPOLOGIES).unwrap();
         });

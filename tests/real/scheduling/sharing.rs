@@ -136,8 +136,8 @@ fn mcs_labels_by_account_group_or_label() {
         if plugin == "label" && against_slurm() {
             continue;
         }
-        let shape = ClusterSpec::small().nodes(1).line(&format!("MCSPlugin=mcs/{plugin}"));
-        let shape = shape.line(&format!("MCSParameters={parameters}"));
+        let shape = ClusterSpec::small().nodes(1).line(format!("MCSPlugin=mcs/{plugin}"));
+        let shape = shape.line(format!("MCSParameters={parameters}"));
         each_release(&shape, |cluster, client| {
             let bob = cluster.client().release(client.of_release()).user(BOB);
             let apart = client.sbatch(&["-n1", "--exclusive=mcs", own], "sleep 300");

@@ -103,14 +103,8 @@ impl<'a> Pass<'a> {
                     } else {
                         view.priority
                     };
-                    self.add_entries(
-                        cluster,
-                        jobs.len(),
-                        &job,
-                        JobView { priority, elsewhere: Vec::new(), ..view.clone() },
-                        partition,
-                        &mut entries,
-                    );
+                    let view = JobView { priority, elsewhere: Vec::new(), ..view.clone() };
+                    self.add_entries(cluster, jobs.len(), &job, view, partition, &mut entries);
                 }
             }
             if entries.len() > entry {

@@ -19,6 +19,8 @@ const DRAINED: &str = "swait has returned";
 const STUCK: &str = "swait has not returned";
 /// The CPUs of an allocation, one on each of its nodes.
 const CPUS: u32 = 2;
+/// `SLURM_DIST_BLOCK`.
+const DIST_BLOCK: u32 = 2;
 
 /// The scenario must have `PrologFlags=Contain` and `enable_stepmgr`, and no fault that ends jobs.
 #[derive(Clone, Debug, Deserialize)]
@@ -34,15 +36,22 @@ pub(in crate::workload) struct QueueSteps {
 }
 
 fn request(job: u32, tasks: u32, plan: &Plan) -> Message {
-    let env = vec!["PATH=/usr/bin:/bin".into()];
-    let params =
-        LaunchParams { argv: plan.argv(), env, cwd: Some("/home".into()), ..Default::default() };
+    let env = vec!["PATH=/usr/bin:/bin".into(), format!("SLURM_JOB_ID={job}")];
+    let params = LaunchParams {
+        argv: plan.argv(),
+        env,
+        cwd: Some("/home".into()),
+        cpus_per_task: 1,
+        task_dist: DIST_BLOCK,
+        ..Default::default()
+    };
     Message::RequestJobStepCreate(Box::new(StepCreate {
         step_id: StepId::step(job, NO_VAL),
         min_nodes: tasks,
         max_nodes: tasks,
         cpu_count: tasks,
         num_tasks: tasks,
+        task_dist: DIST_BLOCK,
         plane_size: NO_VAL16,
         relative: NO_VAL16,
         time_limit: NO_VAL,
@@ -72,18 +81,23 @@ impl QueueSteps {
         }
         let observe =
             |what: &str, value| Effect::Observed { who: job.to_string(), what: what.into(), value };
+        let mut has_steps = false;
         for _ in 0..self.steps.draw(&mut ctx.rng) {
             let tasks = ctx.rng.range(1..=CPUS.into()) as u32;
-            let plan = Plan { run: ctx.rng.range(10 * MILLI..=2 * SECOND), ..plan.clone() };
+            let run = ctx.rng.range(10 * MILLI..=2 * SECOND);
+            let plan = Plan { run, cpus: 1, ..plan.clone() };
             match ctx.api.request(&request(job, tasks, &plan)).await {
-                Some(Message::ResponseJobStepCreate(created)) => (0..tasks)
-                    .for_each(|_| ctx.tell(observe(ACCEPTED, created.step_id.step_id.into()))),
+                Some(Message::ResponseJobStepCreate(created)) => {
+                    has_steps = true;
+                    (0..tasks)
+                        .for_each(|_| ctx.tell(observe(ACCEPTED, created.step_id.step_id.into())));
+                }
                 _ => ctx.api.nap(SECOND / 2).await,
             }
         }
         let has_returned = ctx.api.wait_for_steps(job, 120 * SECOND).await;
         ctx.tell(observe(if has_returned { DRAINED } else { STUCK }, 0));
-        ctx.give_back(job, 0).await;
+        ctx.give_back(job, if has_steps { 0 } else { 1 << 8 }).await;
     }
 }
 

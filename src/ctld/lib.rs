@@ -57,7 +57,7 @@ pub use flurm_wire::launch_fields::{
 pub use job::admission::{accepted_before, is_accepted, rejected_before};
 pub use job::allocate::{immediate_refusal, not_now};
 pub use job::cron::{refused as crontab_refused, times as cron_of};
-pub use job::data_budget::within_disk_room;
+pub use job::data_budget::within_disk_space;
 pub use job::kill::committed_many;
 pub use job::remote::{allocations_in, node_endpoints};
 pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};

@@ -436,7 +436,7 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     /// peers and stops once a leader confirms the removal, since the leader's notification may have
     /// been lost.
     pub fn doubt_membership(&self) {
-        self.inner.guard.doubt();
+        self.inner.guard.suspect_removal();
     }
 
     /// Stops the member, flushes pending writes and closes its files. Idempotent.

@@ -308,7 +308,7 @@ pub(crate) fn follow<E: Env, S: StateMachine>(
         let mut last_seen = LastSeen::default();
         loop {
             let changed = update::<E>(&mut status, &metrics.borrow_and_update());
-            status.dismissed = status.stopped.is_some() && watched.guard.is_dismissed();
+            status.dismissed = status.stopped.is_some() && watched.guard.is_removed();
             if changed {
                 watched.progress.recorder.status_changed(&mut last_seen, &status);
                 sender.send_if_modified(|published| publish(published, &status));

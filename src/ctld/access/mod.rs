@@ -21,7 +21,7 @@ use crate::refused::Refused;
 const UNLISTED_GROUPS_MAX: usize = 64;
 
 /// The facts about a request that partition access rules check.
-pub(crate) struct Applicant<'a> {
+pub(crate) struct AccessSubject<'a> {
     /// The sender of the request.
     pub caller: Identity,
     /// Names of the job owner's groups.
@@ -34,19 +34,19 @@ pub(crate) struct Applicant<'a> {
 pub(crate) fn admit(
     cluster: &Cluster,
     spec: &mut JobSpec,
-    applicant: &Applicant<'_>,
+    submitter: &AccessSubject<'_>,
 ) -> Result<(), Refused> {
-    let are_all_named = applicant.groups.len() >= spec.groups.len().max(1);
+    let are_all_named = submitter.groups.len() >= spec.groups.len().max(1);
     if are_all_named && may_wait(cluster) && uses_allow_groups(cluster) {
         let is_listed = |name: &&str| {
             cluster.partitions().any(|one| one.conf.allow_groups.iter().any(|group| group == name))
         };
-        let names = applicant.groups.iter().map(String::as_str).filter(|name| !name.contains(','));
+        let names = submitter.groups.iter().map(String::as_str).filter(|name| !name.contains(','));
         let (mut listed, others): (Vec<&str>, Vec<&str>) = names.partition(is_listed);
         listed.extend(others.into_iter().take(UNLISTED_GROUPS_MAX));
         spec.requests.set::<annotation::Groups>(Some(listed));
     }
-    check(cluster, &cluster.check_admission(spec, applicant.caller.uid)?, applicant)
+    check(cluster, &cluster.check_admission(spec, submitter.caller.uid)?, submitter)
 }
 
 /// Whether a job may stay pending in a partition that excludes it. An older leader would start it,
@@ -59,16 +59,16 @@ fn may_wait(cluster: &Cluster) -> bool {
 pub(crate) fn check(
     cluster: &Cluster,
     spec: &JobSpec,
-    applicant: &Applicant<'_>,
+    submitter: &AccessSubject<'_>,
 ) -> Result<(), Refused> {
     for partition in spec.partitions.iter().filter_map(|name| cluster.partition(name)) {
         let conf = &*partition.conf;
-        submit_host::check(conf, applicant.host)?;
+        submit_host::check(conf, submitter.host)?;
         if !may_wait(cluster) {
-            cluster.access_error(spec, conf, applicant.caller.uid).map_or(Ok(()), Err)?;
+            cluster.access_error(spec, conf, submitter.caller.uid).map_or(Ok(()), Err)?;
         }
         if !spec.requests.has::<annotation::Groups>() {
-            check_groups(cluster, conf, spec.uid, applicant.groups)?;
+            check_groups(cluster, conf, spec.uid, submitter.groups)?;
         }
         crate::upgrade::kept::check_account(cluster, spec, conf)?;
     }

@@ -7,7 +7,7 @@ use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, Message};
 
 use crate::access::identity::Level;
-use crate::access::{self, Applicant};
+use crate::access::{self, AccessSubject};
 use crate::job::submit::{Submitter, owner_uid};
 use crate::refused::Refused;
 use crate::request::{ReplyKind, Request};
@@ -87,10 +87,13 @@ fn check_access(
     cluster: &Cluster,
 ) -> Result<(), Refused> {
     let host = spec.submit_host.clone();
-    let applicant =
-        Applicant { caller: request.identity, groups: &request.group_names, host: host.as_deref() };
+    let submitter = AccessSubject {
+        caller: request.identity,
+        groups: &request.group_names,
+        host: host.as_deref(),
+    };
     cluster.check_nodes_exist(spec.nodes_required.iter().chain(&spec.nodes_excluded))?;
-    access::admit(cluster, spec, &applicant)?;
+    access::admit(cluster, spec, &submitter)?;
     cluster.check_licenses(spec)?;
     crate::launch::prepare::check_x11(spec, cluster.settings())?;
     check_frequency(spec, cluster, request.gather_s)?;

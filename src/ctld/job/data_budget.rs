@@ -25,27 +25,31 @@ pub(crate) fn enforce(decision: Decision, cluster: &Cluster) -> Decision {
         Decision::ProposeMany(commands, _) => commands.as_slice(),
         Decision::Reply(_) | Decision::WillRun(_) | Decision::Elsewhere => return decision,
     };
-    Budget { cluster, disk_room: None, earlier: 0 }
+    Budget { cluster, disk_space: None, earlier: 0 }
         .refusal(commands)
         .map_or(decision, Decision::Reply)
 }
 
-/// Replaces a proposal with its refusal if the job data would exceed `room` bytes, or that of one user
+/// Replaces a proposal with its refusal if the job data would exceed `space` bytes, or that of one user
 /// half as many.
-pub fn within_disk_room(action: Action, cluster: &Cluster, room: Option<u64>) -> Action {
+pub fn within_disk_space(action: Action, cluster: &Cluster, space: Option<u64>) -> Action {
     let commands = match &action {
-        _ if room.is_none() || flurm_base::planted::is("ctld_ignores_disk_space") => return action,
+        _ if space.is_none() || flurm_base::planted::is("ctld_ignores_disk_space") => {
+            return action;
+        }
         Action::Propose(command, _) => std::slice::from_ref(command),
         Action::ProposeMany(commands, _) => commands.as_slice(),
         _ => return action,
     };
-    Budget { cluster, disk_room: room, earlier: 0 }.refusal(commands).map_or(action, Action::Reply)
+    Budget { cluster, disk_space: space, earlier: 0 }
+        .refusal(commands)
+        .map_or(action, Action::Reply)
 }
 
 struct Budget<'a> {
     cluster: &'a Cluster,
     /// Replaces the configured limits.
-    disk_room: Option<u64>,
+    disk_space: Option<u64>,
     /// Bytes that the request's earlier commands add.
     earlier: u64,
 }
@@ -64,8 +68,8 @@ impl Budget<'_> {
     /// Bytes in use and allowed: for the user, and for the cluster.
     fn usage(&self, uid: u32) -> [(u64, u64); 2] {
         let limits = self.cluster.settings().admission;
-        let user = self.disk_room.map(|room| room / 2).or(limits.user_job_data_bytes);
-        let all = self.disk_room.or(limits.job_data_bytes);
+        let user = self.disk_space.map(|space| space / 2).or(limits.user_job_data_bytes);
+        let all = self.disk_space.or(limits.job_data_bytes);
         [
             (self.cluster.user_data_bytes(uid), user.unwrap_or(USER_DEFAULT)),
             (self.cluster.data_bytes(), all.unwrap_or(CLUSTER_DEFAULT)),
@@ -75,12 +79,12 @@ impl Budget<'_> {
     fn charge(&mut self, command: &Command) -> Result<(), Refused> {
         let left =
             |(used, most): (u64, u64)| most.saturating_sub(used).saturating_sub(self.earlier);
-        let room = |uid| self.usage(uid).into_iter().map(left).min().unwrap_or(0);
-        let Some(DataGrowth { uid, bytes }) = self.cluster.data_growth(command, room) else {
+        let space = |uid| self.usage(uid).into_iter().map(left).min().unwrap_or(0);
+        let Some(DataGrowth { uid, bytes }) = self.cluster.data_growth(command, space) else {
             return Ok(());
         };
         let refuse = |errno: Errno, whose: &str, key: &str, (used, most): (u64, u64)| {
-            let (errno, limit) = match self.disk_room {
+            let (errno, limit) = match self.disk_space {
                 Some(_) => (
                     flurm_wire::Errno::ESLURM_WRITING_TO_FILE.0,
                     format!("the space for it on the controllers' disks ({} KB)", most / 1024),

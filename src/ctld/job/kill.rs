@@ -147,13 +147,13 @@ pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Decision, Refus
     };
     let named_jobs = records.iter().filter_map(|id| cluster.job(*id));
     refused.extend(named_jobs.filter(|job| !filter.matches(job)).map(mismatch));
-    let mine = candidates.filter(|job| filter.matches(job));
+    let matching = candidates.filter(|job| filter.matches(job));
     // Signalling a hetjob leader reaches components that may have other accounts.
     let whole = |job: &Job| modifiable_target(caller, cluster, &Target::number(job.id.0)).is_ok();
     let allowed =
         |job: &&Job| caller.may_change(job, settings) && (job.het.is_none() || whole(job));
     let (pending, others): (Vec<&Job>, Vec<&Job>) =
-        mine.filter(allowed).partition(|job| job.base == JobBase::Pending);
+        matching.filter(allowed).partition(|job| job.base == JobBase::Pending);
     // Pending jobs go first, or they would start on the nodes that the others free.
     for (id, found) in targets(&[pending, others].concat(), kill.signal) {
         ids.push(id);

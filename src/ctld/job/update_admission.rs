@@ -13,7 +13,7 @@ use flurm_model::{
 use flurm_wire::Message;
 
 use crate::access::identity::Level;
-use crate::access::{self, Applicant};
+use crate::access::{self, AccessSubject};
 use crate::job::admission::check_frequency;
 use crate::job::feasibility::infeasible;
 use crate::job::target::Found;
@@ -166,7 +166,7 @@ fn validate_association(
     }
     let specs = cluster.validate_association_update(by, &moved, changes)?;
     for spec in specs.iter().filter(|_| !by.privileged || changes.partitions.is_some()) {
-        let applicant = Applicant {
+        let submitter = AccessSubject {
             caller,
             groups: &request.group_names,
             host: match request.message {
@@ -174,7 +174,7 @@ fn validate_association(
                 _ => None,
             },
         };
-        access::check(cluster, spec, &applicant)?;
+        access::check(cluster, spec, &submitter)?;
     }
     specs.iter().try_for_each(|spec| super::choices::check_associations(spec, cluster))?;
     let Some(first) = specs.first() else { return Err(Errno::InvalidJobId.into()) };

@@ -14,8 +14,8 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use sha2::{Digest as _, Sha256};
 
 use crate::admin::{DigestCheck, Verification};
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::state::Controller;
-use crate::controller::survey::{self, Answer, Question};
 use crate::task::detach;
 
 /// Shortest interval between checkpoints while the log grows.
@@ -79,7 +79,7 @@ async fn collect<E: Env>(
     loop {
         let open: Vec<u64> =
             voters.iter().copied().filter(|id| !digests.contains_key(id)).collect();
-        let answers = survey::ask_each(controller, &open, &Question::Digest(index)).await;
+        let answers = peer_query::query_each(controller, &open, &PeerQuery::Digest(index)).await;
         for (id, answer) in open.into_iter().zip(answers) {
             if let Some(Answer::Digest(digest)) = answer {
                 digests.insert(id, digest);

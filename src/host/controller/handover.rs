@@ -9,8 +9,8 @@ use std::time::Duration;
 use flurm_rt::{AsyncRuntime, Env};
 
 use crate::controller::leader::fitness;
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::state::Controller;
-use crate::controller::survey::{self, Answer, Question};
 use crate::task::detach;
 
 /// How long the leader waits for its peers' positions, and then for the requests it has begun.
@@ -64,7 +64,8 @@ pub(crate) async fn step_down<E: Env>(
     let status = controller.raft().status();
     let others = status.voters.iter().copied().filter(|id| *id != status.id && is_wanted(*id));
     let others: Vec<u64> = others.collect();
-    let answers = survey::ask_within(controller, &others, &Question::Candidacy, PREPARE_MAX).await;
+    let answers =
+        peer_query::query_within(controller, &others, &PeerQuery::Candidacy, PREPARE_MAX).await;
     let needed = status.last_log.unwrap_or(0).saturating_sub(BEHIND_MAX);
     let able = others.iter().zip(answers).filter_map(|(id, answer)| match answer {
         Some(Answer::Index(last)) if needed <= last => {
@@ -94,7 +95,7 @@ pub(crate) async fn take_over<E: Env>(controller: &Controller<E>) -> Result<(), 
     let attempts = async {
         while controller.leading().is_none() {
             if let Some(leader) = raft.leader().filter(|leader| leader.id != own) {
-                survey::ask(controller, leader.id, &Question::HandOver(own)).await;
+                peer_query::query_one(controller, leader.id, &PeerQuery::HandOver(own)).await;
             }
             let mut watch = raft.watch();
             let elected = watch.until(|now| now.leading().is_some());

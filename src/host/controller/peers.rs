@@ -126,10 +126,10 @@ pub(crate) async fn ask<E: Env, A: DeserializeOwned>(
     controller: &Controller<E>,
     id: u64,
     release: u16,
-    question: Vec<u8>,
+    query: Vec<u8>,
     wait: Span,
 ) -> Option<A> {
-    let request = Forwarded::between_peers(controller.setup().slurm_uid(), release, question);
+    let request = Forwarded::between_peers(controller.setup().slurm_uid(), release, query);
     let bytes = controller.raft().forward(id, request.encode(), wait).await.ok()?;
     match codec::decode(&bytes).ok()? {
         ForwardedAnswer::Reply { body, .. } => codec::decode(&body).ok(),

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use flurm_rt::{AsyncRuntime, Env};
 
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::state::Controller;
-use crate::controller::survey::{self, Answer, Question};
 
 /// How long a check waits for a leader. A failover takes less, so it does not count as an outage.
 const CHECK_MAX: Duration = Duration::from_secs(2);
 /// How long one leader is waited for.
-const ASK_MAX: Duration = Duration::from_millis(700);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(700);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Interval between the checks that are logged.
 const MONITOR_PAUSE: Duration = Duration::from_secs(5);
@@ -31,7 +31,8 @@ pub(crate) async fn confirm<E: Env>(controller: &Controller<E>) -> Option<u64> {
 /// Like [`confirm`], but asks only the current leader, and only once.
 pub(crate) async fn read_index<E: Env>(controller: &Controller<E>) -> Option<u64> {
     let leader: Vec<u64> = controller.raft().leader().map(|it| it.id).into_iter().collect();
-    let answers = survey::ask_within(controller, &leader, &Question::ReadIndex, ASK_MAX).await;
+    let answers =
+        peer_query::query_within(controller, &leader, &PeerQuery::ReadIndex, QUERY_TIMEOUT).await;
     let [Some(Answer::Index(index))] = answers[..] else { return None };
     Some(index)
 }
@@ -47,7 +48,7 @@ pub(crate) async fn monitor<E: Env>(controller: Controller<E>) {
                 flurm_base::sometimes!("a controller logged the loss of the quorum");
                 tracing::error!("no quorum: requests are not served; run `flurm status`");
             }
-            (false, true) => tracing::info!("the quorum is back"),
+            (false, true) => tracing::info!("quorum restored"),
             _ => {}
         }
     }

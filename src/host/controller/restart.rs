@@ -14,9 +14,9 @@ use flurm_rt::{AsyncRuntime, Env};
 use crate::controller::error::ReconfigureError;
 use crate::controller::members::ReloadCause;
 use crate::controller::once::Attempt;
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::reconfigure;
 use crate::controller::state::Controller;
-use crate::controller::survey::{self, Answer, Question};
 use crate::setup::Setup;
 
 /// First and maximum interval between two questions to the other controllers.
@@ -54,7 +54,7 @@ pub(crate) async fn note_start<E: Env>(controller: Controller<E>) {
     let mut pause = PAUSE.0;
     while let Some(status) = watch.until(|status| status.leader.is_some()).await {
         let Some(leader) = status.leader.filter(|_| status.stopped.is_none()) else { return };
-        let answer = survey::ask(&controller, leader.id, &Question::FilesInForce).await;
+        let answer = peer_query::query_one(&controller, leader.id, &PeerQuery::FilesInForce).await;
         if let Some(Answer::FilesInForce(files)) = answer {
             controller.start_files().serial.get_or_init(|| files.serial);
             return;
@@ -84,7 +84,7 @@ async fn poll<E: Env>(controller: &Controller<E>, term: u64) -> bool {
     let Some(digest) = offer.filter(|digest| *digest != in_force.digest) else { return false };
     let voters = controller.raft().status().voters;
     let answers =
-        survey::ask_each(controller, &voters, &Question::StartedWith(in_force.serial)).await;
+        peer_query::query_each(controller, &voters, &PeerQuery::StartedWith(in_force.serial)).await;
     if !agree(&answers, digest) || controller.leading() != Some(term) {
         return true;
     }

@@ -15,7 +15,7 @@ use crate::notify::Notify;
 pub(crate) async fn run<E: Env>(controller: Controller<E>, sighup: Notify) {
     loop {
         sighup.notified().await;
-        if let Err(text) = ask_leader(&controller).await {
+        if let Err(text) = call_leader(&controller).await {
             tracing::error!("could not reconfigure: {text}");
         }
         // Reload even without a leader: stale keys here may be the reason there is none.
@@ -23,7 +23,7 @@ pub(crate) async fn run<E: Env>(controller: Controller<E>, sighup: Notify) {
     }
 }
 
-async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), ReconfigureError> {
+async fn call_leader<E: Env>(controller: &Controller<E>) -> Result<(), ReconfigureError> {
     let (release, message) = (Release::NEWEST, Message::RequestReconfigure);
     let (uid, body) = (controller.setup().slurm_uid(), message.to_bytes(release));
     let request = Forwarded {
@@ -32,7 +32,7 @@ async fn ask_leader<E: Env>(controller: &Controller<E>) -> Result<(), Reconfigur
         ..Forwarded::between_peers(uid, release.version(), body)
     };
     let wait = controller.hold_max();
-    let (msg_type, body) = match forward::ask_leader(controller, &request, wait).await {
+    let (msg_type, body) = match forward::call_leader(controller, &request, wait).await {
         Some(ForwardedAnswer::Reply { msg_type, body }) => (msg_type, body),
         Some(ForwardedAnswer::NotLeader) | None => return Err(ReconfigureError::NoLeader),
     };

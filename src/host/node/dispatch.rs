@@ -286,7 +286,7 @@ async fn claim<E: Env>(daemon: &NodeDaemon<E>, frame: &Frame<'_>) -> Result<Clai
         return verdict;
     }
     flurm_base::sometimes!("a node learned of other keys from an order");
-    daemon.bell().notify();
+    daemon.reload().notify();
     Ok(verified)
 }
 
@@ -446,7 +446,7 @@ async fn handle_controller_rpc<E: Env>(
         Message::RequestStepComplete(end) => code(Box::pin(tree::relay(daemon, *end)).await),
         Message::RequestReconfigure | Message::RequestReconfigureWithConfig(_) => {
             // Reload in the background, so that the reply uses the same keys as the request.
-            daemon.bell().notify();
+            daemon.reload().notify();
             code(Errno::SLURM_SUCCESS)
         }
         Message::RequestShutdown(_) => code(Errno::SLURM_SUCCESS),

@@ -12,7 +12,7 @@ use crate::task::detach;
 /// Reloads the configuration and notifies the step daemons on every notification. Never returns.
 pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
     loop {
-        daemon.bell().notified().await;
+        daemon.reload().notified().await;
         tracing::info!("reading configuration and keys again");
         if cache::refresh(daemon.setup()).await.is_err() {
             // After a key rotation the controllers accept only the new keys.
@@ -35,7 +35,7 @@ pub(crate) async fn run<E: Env>(daemon: NodeDaemon<E>) {
         if let Err(text) = daemon.reload_gres().await {
             tracing::error!("could not reload node resources, keeping the old ones: {text}");
         }
-        daemon.begin_edition();
+        daemon.advance_generation();
         device_monitor::start(&daemon);
         usage_sampler::start(&daemon);
         register_again(&daemon);

@@ -147,10 +147,10 @@ struct Inner<E: Env> {
     saving: SaveLock<E>,
     saves_requested: AtomicU64,
     /// Number of configuration reloads.
-    edition: AtomicU64,
+    generation: AtomicU64,
     registrar: Registrar,
-    bell: Notify,
-    dial: LogControl,
+    reload: Notify,
+    log_control: LogControl,
     /// Log settings changed with scontrol since the last reload.
     tuning: Mutex<Tuning>,
     /// Notified to shut the daemon down.
@@ -240,8 +240,8 @@ fn own_node<E: Env>(setup: &Setup<E>, name: Option<&str>) -> Result<NodeConf, No
         return found.ok_or_else(|| NodeError::UnknownName(name.to_owned()));
     }
     let hostname = setup.env().hostname();
-    let mine = conf.nodes.iter().find(|node| short(&node.hostname) == short(&hostname));
-    mine.cloned().ok_or_else(|| NodeError::UnknownHost(hostname.clone()))
+    let by_hostname = conf.nodes.iter().find(|node| short(&node.hostname) == short(&hostname));
+    by_hostname.cloned().ok_or_else(|| NodeError::UnknownHost(hostname.clone()))
 }
 
 /// Opens the ledger. It starts empty only if the spool never had one.
@@ -297,10 +297,10 @@ impl<E: Env> NodeDaemon<E> {
                 leases: Leases::new(env.clock().monotonic()),
                 saving: AsyncMutex::new(Saved { upto: 0, bytes: None, slots }),
                 saves_requested: AtomicU64::new(0),
-                edition: AtomicU64::new(0),
+                generation: AtomicU64::new(0),
                 registrar: Registrar::default(),
-                bell: options.bell,
-                dial: options.dial,
+                reload: options.bell,
+                log_control: options.dial,
                 tuning: Mutex::default(),
                 ending: Notify::default(),
                 failure: OnceLock::new(),
@@ -421,13 +421,13 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     /// Generation of the configuration and keys. A change restarts the fork server.
-    pub(crate) fn edition(&self) -> u64 {
-        self.inner.edition.load(Ordering::Relaxed)
+    pub(crate) fn generation(&self) -> u64 {
+        self.inner.generation.load(Ordering::Relaxed)
     }
 
     /// Makes future step daemons load the current files.
-    pub(crate) fn begin_edition(&self) {
-        self.inner.edition.fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn advance_generation(&self) {
+        self.inner.generation.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Key files for step daemons. They are copies of the active keys, so that a broken key file
@@ -479,8 +479,8 @@ impl<E: Env> NodeDaemon<E> {
     }
 
     /// Triggers a configuration reload when notified.
-    pub(crate) fn bell(&self) -> &Notify {
-        &self.inner.bell
+    pub(crate) fn reload(&self) -> &Notify {
+        &self.inner.reload
     }
 
     /// Applies `scontrol setdebug` or `setdebugflags`.
@@ -490,15 +490,15 @@ impl<E: Env> NodeDaemon<E> {
             *tuning = tuning.with(tune);
             *tuning
         };
-        self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
+        self.inner.log_control.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
 
     /// Resets the log settings to the configured ones.
     pub(crate) fn reset_log_levels(&self) {
         let tuning = Tuning::default();
         *self.inner.tuning.lock() = tuning;
-        self.inner.dial.set_syslog_level(self.setup().conf().number("SlurmdSyslogDebug"));
-        self.inner.dial.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
+        self.inner.log_control.set_syslog_level(self.setup().conf().number("SlurmdSyslogDebug"));
+        self.inner.log_control.turn(LogLevels::of(&self.setup().conf(), "SlurmdDebug", &tuning));
     }
 
     /// Notified by [`Self::end`].

@@ -144,7 +144,7 @@ pub(crate) async fn send_until_acknowledged<E: Env>(setup: &Setup<E>, message: &
 }
 
 /// Like [`send_until_acknowledged`], for a request whose reply carries data.
-pub(crate) async fn ask_until_answered<E: Env>(setup: &Setup<E>, message: &Message) -> Message {
+pub(crate) async fn call_with_retries<E: Env>(setup: &Setup<E>, message: &Message) -> Message {
     ask_until(setup, message, |_| true).await
 }
 

@@ -56,7 +56,7 @@ mod getpw_mode {
 
 /// Flags of a host lookup: allow callers outside the step, and the address families wanted.
 mod host_mode {
-    pub(super) const EVERYBODY: i32 = 1;
+    pub(super) const ALL_USERS: i32 = 1;
     pub(super) const IPV4: i32 = 2;
     pub(super) const IPV6: i32 = 4;
 }
@@ -245,8 +245,8 @@ impl<E: Env> Session<E> {
     async fn serve(mut self) -> io::Result<()> {
         let release = self.int().await?;
         let known = u16::try_from(release).ok().and_then(Release::from_version);
-        let spoken = known.unwrap_or(Release::NEWEST).version();
-        self.put(&[i32::from(spoken)]).await?;
+        let version = known.unwrap_or(Release::NEWEST).version();
+        self.put(&[i32::from(version)]).await?;
         loop {
             let request = match self.int().await {
                 Ok(request) => request,
@@ -434,9 +434,9 @@ impl<E: Env> Session<E> {
             IpAddr::V4(_) => mode & host_mode::IPV4 != 0,
             IpAddr::V6(_) => mode & host_mode::IPV6 != 0,
         });
-        let everybody = mode & host_mode::EVERYBODY != 0;
+        let all_users = mode & host_mode::ALL_USERS != 0;
         let Some((node, addr)) = found else { return self.put(&[0]).await };
-        if !everybody && !self.may_see(getpw_mode::PROCESSES, true).await {
+        if !all_users && !self.may_see(getpw_mode::PROCESSES, true).await {
             return self.put(&[0]).await;
         }
         self.put(&[1]).await?;

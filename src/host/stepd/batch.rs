@@ -20,7 +20,7 @@ use crate::spool::{
     AttemptDir, RECORD_MAX, batch_container, container_name, cpu_frequency, limits, user_message,
 };
 use crate::stepd::api::Facts;
-use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
+use crate::stepd::directories::{file_in, prepare_tmpdir, prepare_work_dir};
 use crate::stepd::gather::{Gather, only_task};
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::oci::Oci;
@@ -354,7 +354,7 @@ async fn launch_with_plugins<E: Env>(
 
 /// Falls back to /tmp, and tells the user, if the working directory is inaccessible.
 async fn enter_work_dir<E: Env>(env: &E, order: &BatchOrder, spawn: &mut Spawn) {
-    if let Some(text) = settle_work_dir(env, spawn).await {
+    if let Some(text) = prepare_work_dir(env, spawn).await {
         tracing::warn!(job = order.job.0, "{text}");
         task_programs::write_first(env, &user_message::error(env, &text).await, spawn).await;
     }
@@ -362,7 +362,7 @@ async fn enter_work_dir<E: Env>(env: &E, order: &BatchOrder, spawn: &mut Spawn) 
 
 /// Creates `TMPDIR`, and tells the user if that fails.
 async fn enter_tmpdir<E: Env>(env: &E, spawn: &mut Spawn) {
-    for text in settle_tmpdir(env, spawn).await {
+    for text in prepare_tmpdir(env, spawn).await {
         task_programs::write_first(env, &user_message::error(env, &text).await, spawn).await;
     }
 }

@@ -23,7 +23,7 @@ pub(crate) fn file_in(work_dir: &str, name: &str, append: bool) -> Output {
 
 /// Moves `task` to [`FALLBACK_DIR`] if it cannot enter its working directory, and returns the message
 /// for the user. As in slurmstepd, a missing directory is created if an output file lies in it.
-pub(crate) async fn settle_work_dir<E: Env>(env: &E, task: &mut Spawn) -> Option<String> {
+pub(crate) async fn prepare_work_dir<E: Env>(env: &E, task: &mut Spawn) -> Option<String> {
     let probe = shell(task, ":", "");
     if !matches!(run(env, probe.clone()).await, Err(SpawnError { stage: SpawnStage::WorkDir, .. }))
     {
@@ -47,7 +47,7 @@ pub(crate) async fn settle_work_dir<E: Env>(env: &E, task: &mut Spawn) -> Option
 
 /// Creates the task's `TMPDIR`, or sets it to /tmp if it is unset or unusable. Returns messages for
 /// the user.
-pub(crate) async fn settle_tmpdir<E: Env>(env: &E, task: &mut Spawn) -> Vec<String> {
+pub(crate) async fn prepare_tmpdir<E: Env>(env: &E, task: &mut Spawn) -> Vec<String> {
     let dir = task.environment.iter().find_map(|entry| entry.strip_prefix("TMPDIR="));
     let dir = match dir {
         None => {
@@ -57,12 +57,12 @@ pub(crate) async fn settle_tmpdir<E: Env>(env: &E, task: &mut Spawn) -> Vec<Stri
         Some(FALLBACK_DIR) => return Vec::new(),
         Some(dir) => dir,
     };
-    let mut maker = Spawn { stdout: Output::Pipe, ..shell(task, MAKE_TMPDIR, dir) };
+    let mut mkdir = Spawn { stdout: Output::Pipe, ..shell(task, MAKE_TMPDIR, dir) };
     if dir.starts_with('/') {
         // The working directory may be missing.
-        maker.work_dir = "/".into();
+        mkdir.work_dir = "/".into();
     }
-    let (_, printed) = task_programs::run(env, maker).await;
+    let (_, printed) = task_programs::run(env, mkdir).await;
     let problem = match printed.split_at_checked(1) {
         Some(("c", cause)) => format!("Unable to create TMPDIR [{dir}]: {cause}"),
         Some(("d", _)) => format!("TMPDIR [{dir}] is not a directory"),

@@ -39,7 +39,7 @@ pub(crate) enum StepError {
     RecordCallback(#[source] io::Error),
     #[error("spank: a plugin did not return within UnkillableStepTimeout")]
     PluginTimeout,
-    #[error("killed the step, because this node's lease on the job has run out")]
+    #[error("killed the step, because this node's lease on the job has expired")]
     LeaseExpired,
     /// A record in the spool cannot be decoded.
     #[error("{0}")]

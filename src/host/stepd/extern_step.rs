@@ -77,7 +77,7 @@ async fn run_and_record<E: Env>(
         setup,
         dir,
         Handlers {
-            bell: wake,
+            reload: wake,
             links: None,
             termination: Termination::default(),
             writer: None,

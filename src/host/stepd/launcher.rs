@@ -20,7 +20,7 @@ use futures_util::future::join_all;
 use super::step::Links;
 use crate::setup::Setup;
 use crate::spool::{AttemptDir, cpu_frequency, user_message};
-use crate::stepd::directories::{file_in, settle_tmpdir, settle_work_dir};
+use crate::stepd::directories::{file_in, prepare_tmpdir, prepare_work_dir};
 use crate::stepd::exec_error::{self, plain};
 use crate::stepd::io::channel::{self};
 use crate::stepd::io::hub::{Hub, Source};
@@ -257,7 +257,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let (env, order) = (self.env(), self.srun.order);
         // Without helpers that need it, the directory is examined only if the launch fails.
         if programs.any()
-            && let Some(text) = settle_work_dir(env, spawn).await
+            && let Some(text) = prepare_work_dir(env, spawn).await
         {
             self.write_error(local_id, &text).await;
         }
@@ -281,7 +281,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         }
         // As in slurmstepd, the other tasks keep an unusable value.
         if local_id == 0 {
-            for text in settle_tmpdir(env, spawn).await {
+            for text in prepare_tmpdir(env, spawn).await {
                 self.write_error(local_id, &text).await;
             }
         }
@@ -293,7 +293,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let (env, candidates) = (self.env(), candidates(&spawn));
         let mut started = env.proc().spawn_first(spawn.clone(), &candidates).await;
         if let Err(SpawnError { stage: SpawnStage::WorkDir, .. }) = &started {
-            if let Some(text) = settle_work_dir(env, &mut spawn).await {
+            if let Some(text) = prepare_work_dir(env, &mut spawn).await {
                 self.write_error(local_id, &text).await;
             }
             started = env.proc().spawn_first(spawn.clone(), &candidates).await;

@@ -95,7 +95,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
     let writer = step.as_ref().and_then(|order| TerminationWriter::of(&setup, order));
     let script = Script::default();
     let handlers = Handlers {
-        bell: wake.clone(),
+        reload: wake.clone(),
         links: links.clone(),
         termination: termination.clone(),
         writer,

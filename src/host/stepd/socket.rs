@@ -36,7 +36,7 @@ const SOCKET_MODE: u32 = 0o600;
 /// Targets of control requests.
 pub(crate) struct Handlers<E: Env> {
     /// Notified to reload the keys.
-    pub bell: Notify,
+    pub reload: Notify,
     /// The step's clients and PMI servers; `None` for a batch script or the extern step.
     pub links: Option<Links<E>>,
     /// Records the reason for termination.
@@ -203,7 +203,7 @@ async fn serve<E: Env>(
     caller: Caller,
     handlers: &Handlers<E>,
 ) {
-    let Handlers { bell: wake, links, termination, writer, script } = handlers;
+    let Handlers { reload: wake, links, termination, writer, script } = handlers;
     let (env, hub) = (setup.env(), links.as_ref().map(|links| &links.hub));
     let step_stderr = || hub.filter(|hub| !hub.has_ended()).zip(writer.as_ref());
     let mut byte = [0];

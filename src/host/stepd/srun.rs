@@ -75,9 +75,9 @@ impl<E: Env> Srun<'_, E> {
 
     /// Sends `MESSAGE_TASK_EXIT` to all listeners, batched with concurrent exits.
     pub(crate) async fn ended(&self, hub: &Hub<E>, ends: &TaskExits, (task, status): (u32, u32)) {
-        let lies = flurm_base::planted::is("host_tells_srun_of_success");
+        let is_planted = flurm_base::planted::is("host_tells_srun_of_success");
         let listeners = hub.task_ended(task);
-        let status = if lies { 0 } else { status };
+        let status = if is_planted { 0 } else { status };
         let exits = ends.gather(self.setup.env(), task, status, self.order.tasks.len()).await;
         for (return_code, task_ids) in exits {
             let message = Message::MessageTaskExit(TaskExit {

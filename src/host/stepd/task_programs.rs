@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::captured::Captured;
 use crate::spool::epilog_container;
-use crate::stepd::directories::settle_work_dir;
+use crate::stepd::directories::prepare_work_dir;
 use crate::stepd::process::kill_remaining;
 
 /// Maximum captured output, bytes.
@@ -166,7 +166,7 @@ pub(crate) async fn epilogs<E: Env>(
             spawn.environment.extend(limit_entries(submitted));
             spawn.container = task.container.as_deref().map(epilog_container);
             // The task may have removed its directory, or never entered it.
-            settle_work_dir(env, &mut spawn).await;
+            prepare_work_dir(env, &mut spawn).await;
             let spawned = env.proc().spawn(Spawn { stderr: Output::Pipe, ..spawn }).await;
             let mut child = spawned.inspect_err(|error| tracing::error!("{path}: {error}")).ok()?;
             stderr = Some(Captured::start::<E>(&mut child, Standard::Error, ERRORS_BYTES_MAX));

@@ -220,9 +220,10 @@ impl Cluster {
         }
         let (at, has_processes) = (self.updated.jobs, self.has_processes(job));
         self.change_job(at, id, |job, _| {
-            let mine = |request: &SignalRequest| request.sequence == sequence;
-            let signal = job.signals.iter().find(|request| mine(request)).map(|one| one.signal);
-            job.signals.retain(|request| !mine(request));
+            let has_sequence = |request: &SignalRequest| request.sequence == sequence;
+            let signal =
+                job.signals.iter().find(|request| has_sequence(request)).map(|one| one.signal);
+            job.signals.retain(|request| !has_sequence(request));
             match signal {
                 Some(SIGSTOP) => job.flags.set(JobFlags::STOPPED, has_processes),
                 Some(SIGCONT) if has_processes => job.flags.set(JobFlags::STOPPED, false),

@@ -251,8 +251,8 @@ impl Cluster {
     /// Drains a node if `errno` indicates that it cannot run jobs.
     fn drain_at_fault(&mut self, cx: &mut Context<'_>, node: &NodeName, errno: u32) {
         let harmless = ERRNOS_OF_RACES.contains(&errno) || ERRNOS_OF_REQUESTS.contains(&errno);
-        let blind = flurm_base::planted::is("model_keeps_bad_nodes");
-        if errno == 0 || harmless || blind {
+        let is_planted = flurm_base::planted::is("model_keeps_bad_nodes");
+        if errno == 0 || harmless || is_planted {
             return;
         }
         let reason = match errno {

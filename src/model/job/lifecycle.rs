@@ -9,7 +9,7 @@ use flurm_base::{AttemptId, JobId, Span, Time};
 use crate::cluster::apply::{Context, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
 use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::job::expedite::Blame;
+use crate::job::expedite::Attribution;
 use crate::job::launch_failure::ERRNOS_OF_RACES;
 use crate::{
     BatchEnd, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Hold, Job,
@@ -542,7 +542,7 @@ impl Cluster {
         }
         if rc != 0 {
             self.drain(cx, node, "Epilog error");
-            self.note_node_fault(cx.at, id, node, Blame::Certain);
+            self.note_node_fault(cx.at, id, node, Attribution::Certain);
         }
         self.free_share(cx, id, node);
         Reply::Done
@@ -573,7 +573,7 @@ impl Cluster {
     /// Handles the failure of a node of a running job: the attempt ends, or continues without the
     /// node (`--no-kill`).
     pub(crate) fn fail_on_node(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
-        self.fail_on_node_with(cx, id, node, Blame::Certain);
+        self.fail_on_node_with(cx, id, node, Attribution::Certain);
     }
 
     pub(super) fn fail_on_node_with(
@@ -581,12 +581,12 @@ impl Cluster {
         cx: &mut Context<'_>,
         id: JobId,
         node: &NodeName,
-        blame: Blame,
+        fault: Attribution,
     ) {
         let job = &self.jobs[&id];
         if !matches!(job.base, JobBase::Running | JobBase::Suspended) {
             // A script usually fails before its dead node is noticed.
-            return self.note_node_fault(cx.at, id, node, blame);
+            return self.note_node_fault(cx.at, id, node, fault);
         }
         let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
         let gone = !shares.iter().any(|share| share.node == *node);
@@ -602,7 +602,7 @@ impl Cluster {
             flurm_base::sometimes!("a job was requeued because its node failed");
             self.remember_tres(cx.at, id);
             self.begin_expediting(cx.at, id);
-            self.note_node_fault(cx.at, id, node, blame);
+            self.note_node_fault(cx.at, id, node, fault);
             self.requeue_attempt(cx, id, Reason::NodeDown);
         } else {
             let mut ending = Ending::new(JobBase::NodeFail, EndCause::Killed, Reason::NodeDown);

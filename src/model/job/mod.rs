@@ -216,9 +216,9 @@ impl Allocation {
         self.shares.iter_mut().chain(&mut self.left)
     }
 
-    /// Removes the nodes selected by `goes` from the running attempt.
-    pub(crate) fn leave(&mut self, goes: impl Fn(&NodeName) -> bool) {
-        let (left, shares) = self.shares.drain(..).partition(|share| goes(&share.node));
+    /// Removes the nodes selected by `is_removed` from the running attempt.
+    pub(crate) fn leave(&mut self, is_removed: impl Fn(&NodeName) -> bool) {
+        let (left, shares) = self.shares.drain(..).partition(|share| is_removed(&share.node));
         self.shares = shares;
         self.left.extend::<Vec<NodeAllocation>>(left);
     }

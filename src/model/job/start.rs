@@ -369,8 +369,8 @@ impl Cluster {
             crate::cpus_with_memory(part.cpus, per_core, size.threads_used()).min(part.cpus);
         let of = |memory: Memory| memory.on_node(counted, node.conf.usable_memory_mb());
         let wanted = size.memory.map_or(0, of);
-        let blind = planted::is("model_grants_less_memory_than_asked");
-        if memory && part.memory_mb < wanted && !blind {
+        let is_planted = planted::is("model_grants_less_memory_than_asked");
+        if memory && part.memory_mb < wanted && !is_planted {
             return Err(StartRefusal::Shape);
         }
         self.check_gres(part, context)?;

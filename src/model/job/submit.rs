@@ -19,7 +19,7 @@ pub(crate) const REQUESTS_MAX: usize = 100_000;
 /// A flood of submissions evicts no key that is younger than this.
 const REQUEST_AGE_MIN: Span = Span::secs(30);
 /// Limit on the keys including those young ones. Reaching it takes 33,000 accepted jobs a second.
-const YOUNG_REQUESTS_MAX: usize = 1_000_000;
+const RECENT_REQUESTS_MAX: usize = 1_000_000;
 /// Number of keys that one submission evicts.
 const EVICTIONS_MAX: usize = 16;
 /// How long a request key is remembered: no client retries longer.
@@ -454,11 +454,11 @@ impl Cluster {
     pub(crate) fn remember(&mut self, key: RequestKey, accepted: Accepted) {
         self.index.requests_by_age.insert((accepted.at, key));
         self.requests.insert(key, accepted);
-        let spares_young = self.requests.len() <= YOUNG_REQUESTS_MAX;
+        let keeps_recent = self.requests.len() <= RECENT_REQUESTS_MAX;
         for _ in 0..self.requests.len().saturating_sub(REQUESTS_MAX).min(EVICTIONS_MAX) {
             let (stored, _) =
                 *self.index.requests_by_age.get_min().expect("every request is indexed");
-            if spares_young && accepted.at < stored + REQUEST_AGE_MIN {
+            if keeps_recent && accepted.at < stored + REQUEST_AGE_MIN {
                 break;
             }
             self.forget_oldest_request();

@@ -144,12 +144,12 @@ impl Constraint {
         if self.nodes_counted() as usize > nodes.len() {
             return None;
         }
-        let suiting = |(features, _): &(Features, u32)| {
+        let eligible = |(features, _): &(Features, u32)| {
             work::count(nodes.len());
             (0..nodes.len()).filter(|at| features.met_by(nodes[*at])).collect()
         };
         let mut matching = Matching {
-            suiting: self.counts.iter().map(suiting).collect(),
+            eligible: self.counts.iter().map(eligible).collect(),
             taken: vec![0; self.counts.len()],
             owner: vec![None; nodes.len()],
         };
@@ -163,7 +163,7 @@ impl Constraint {
 /// A bipartite matching of nodes to groups, each group being one counted feature expression.
 struct Matching {
     /// The nodes that satisfy each group, in order.
-    suiting: Vec<Vec<usize>>,
+    eligible: Vec<Vec<usize>>,
     /// How many leading nodes of each group's list are known to have an owner.
     taken: Vec<usize>,
     /// The group that each node counts for.
@@ -186,8 +186,8 @@ impl Matching {
                 }
                 return Some(());
             }
-            work::count(self.suiting[group].len());
-            for node in &self.suiting[group] {
+            work::count(self.eligible[group].len());
+            for node in &self.eligible[group] {
                 let other = self.owner[*node]?;
                 wanted_by.entry(other).or_insert_with(|| {
                     queue.push_back(other);
@@ -199,7 +199,7 @@ impl Matching {
 
     fn first_free(&mut self, group: usize) -> Option<usize> {
         loop {
-            let node = *self.suiting[group].get(self.taken[group])?;
+            let node = *self.eligible[group].get(self.taken[group])?;
             if self.owner[node].is_none() {
                 return Some(node);
             }

@@ -537,8 +537,8 @@ impl Cluster {
         let open: BTreeSet<&NodeName> =
             shares.clone().filter(|share| share.is_open()).map(|share| &share.node).collect();
         for step in steps.running.values() {
-            let strays = step.parts.iter().filter(|part| !part.ended);
-            if strays.clone().any(|part| !open.contains(&part.node)) {
+            let unfinished = step.parts.iter().filter(|part| !part.ended);
+            if unfinished.clone().any(|part| !open.contains(&part.node)) {
                 return Err(Violation::Step(step.number, "runs outside the job's allocation"));
             }
             if step.parts.iter().all(|part| part.ended) {

@@ -249,9 +249,9 @@ pub(super) fn with_frequency_notice(
 /// Returns the step's `--tres-bind`. `--accel-bind` counts only where there is a choice of devices,
 /// and since 23.11 it acts as a binding that names no GRES.
 fn bindings<'a>(launch: &'a LaunchTasks, grant: &Grant<'_>, client: Release) -> Option<&'a str> {
-    let asks = |bit: u16, name| launch.accel_bind_type & bit != 0 && grant.count(name) > Some(1);
+    let has_bit = |bit: u16, name| launch.accel_bind_type & bit != 0 && grant.count(name) > Some(1);
     let given = launch.tres_bind.as_deref();
-    match (asks(CLOSEST_GPU, "gpu"), asks(CLOSEST_NIC, "nic")) {
+    match (has_bit(CLOSEST_GPU, "gpu"), has_bit(CLOSEST_NIC, "nic")) {
         (false, false) => given,
         _ if client >= Release::V23_11 => given.or(Some("")),
         (true, false) => Some("gpu:closest+nic:none"),

@@ -37,7 +37,7 @@ static SUCCESSION_WAIT: Knob<Duration> = Knob::new(
 /// Maximum lag, in entries, at which a learner counts as caught up.
 static BEHIND_MAX: Knob<u64> = Knob::new("raft.steer.behind_max", 1_000, 10, 10_000);
 /// Attempts to notify a member of its removal.
-static DISMISS_ATTEMPTS: Knob<u32> = Knob::new("raft.steer.told_max", 3, 1, 10);
+static REMOVAL_NOTICE_ATTEMPTS: Knob<u32> = Knob::new("raft.steer.told_max", 3, 1, 10);
 
 /// Reconciles the membership with the desired one.
 pub(crate) struct MembershipDriver<'a, E: Env, S: StateMachine> {
@@ -71,8 +71,8 @@ impl<E: Env, S: StateMachine> MembershipDriver<'_, E, S> {
         view.caught_up.extend(self.caught_up(&view.reached).await);
         let step = view.next(&wanted);
         let description = view.description(&step);
-        if let Step::Dismiss(id) = &step {
-            self.dismiss(*id).await;
+        if let Step::Remove(id) = &step {
+            self.notify_removed(*id).await;
         }
         let Some(change) = step.change(view.own_id) else {
             return if step == Step::None { Steered::Settled } else { Steered::Waits(description) };
@@ -107,7 +107,7 @@ impl<E: Env, S: StateMachine> MembershipDriver<'_, E, S> {
 
     async fn caught_up(&self, reached: &BTreeSet<u64>) -> Vec<u64> {
         let newest = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
-        let asking = reached.iter().map(|id| async move {
+        let queries = reached.iter().map(|id| async move {
             let link = self.links.link(*id, Lane::Control)?;
             match link.call(&Request::Survey, ANSWER_WAIT.get()).await {
                 Ok(Reply::Survey(survey)) => Some((*id, survey)),
@@ -118,16 +118,16 @@ impl<E: Env, S: StateMachine> MembershipDriver<'_, E, S> {
             !survey.joining
                 && survey.last.is_some_and(|last| newest <= last.saturating_add(BEHIND_MAX.get()))
         };
-        let answers = join_all(asking).await.into_iter().flatten();
+        let answers = join_all(queries).await.into_iter().flatten();
         answers.filter(|(_, survey)| is_close(survey)).map(|(id, _)| id).collect()
     }
 
     /// Notifies a member of its removal. Best effort: a member that misses it cannot win votes.
-    async fn dismiss(&self, id: u64) {
+    async fn notify_removed(&self, id: u64) {
         let vote: StoredVote = self.raft.metrics().borrow_watched().vote.into();
-        for _ in 0..DISMISS_ATTEMPTS.get() {
+        for _ in 0..REMOVAL_NOTICE_ATTEMPTS.get() {
             let Some(link) = self.links.link(id, Lane::Control) else { return };
-            match link.call(&Request::Dismiss(vote), ANSWER_WAIT.get()).await {
+            match link.call(&Request::Remove(vote), ANSWER_WAIT.get()).await {
                 Ok(_) => return,
                 Err(error) => tracing::debug!(id, "could not notify removed member: {error:?}"),
             }

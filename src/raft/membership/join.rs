@@ -109,18 +109,18 @@ fn evaluate(own: u64, answers: &Answers) -> Finding {
         return Finding::Uninitialized;
     }
     // Only members with intact state count.
-    let sound = || received().filter(|(_, survey)| !survey.joining);
+    let intact = || received().filter(|(_, survey)| !survey.joining);
     let newest = received().map(|(_, survey)| survey.term).max().unwrap_or(0);
-    let leader = sound().find(|(_, survey)| survey.leads && survey.term == newest);
+    let leader = intact().find(|(_, survey)| survey.leads && survey.term == newest);
     let Some((_, Survey { last: Some(last), members, .. })) = leader else {
         return Finding::Unclear;
     };
-    let vouched = |group: &BTreeSet<u64>| {
+    let has_quorum = |group: &BTreeSet<u64>| {
         let others = group.iter().filter(|id| **id != own).count();
         let needed = (group.len() / 2 + 1).min(others);
-        needed <= sound().filter(|(id, _)| group.contains(id)).count()
+        needed <= intact().filter(|(id, _)| group.contains(id)).count()
     };
-    match members.voters.iter().all(vouched) {
+    match members.voters.iter().all(has_quorum) {
         true => Finding::Established { term: newest, last: *last },
         false => Finding::Unclear,
     }
@@ -128,14 +128,14 @@ fn evaluate(own: u64, answers: &Answers) -> Finding {
 
 /// Surveys all peers; replies are ordered by member ID.
 pub(crate) async fn survey_peers<E: Env>(links: &Links<E>) -> Vec<(u64, Option<Survey>)> {
-    let asking = links.peers().into_iter().map(|peer| async move {
+    let queries = links.peers().into_iter().map(|peer| async move {
         let Some(link) = links.link(peer, Lane::Control) else { return (peer, None) };
         match link.call(&Request::Survey, ANSWER_WAIT.get()).await {
             Ok(Reply::Survey(survey)) => (peer, Some(survey)),
             Ok(_) | Err(_) => (peer, None),
         }
     });
-    join_all(asking).await
+    join_all(queries).await
 }
 
 /// The task that joins or bootstraps the cluster.

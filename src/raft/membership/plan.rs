@@ -56,7 +56,7 @@ pub(crate) enum Step {
     /// Makes a voter a learner.
     Demote(u64),
     /// Removes a learner.
-    Dismiss(u64),
+    Remove(u64),
     /// Removes the leader itself and transfers leadership.
     Leave,
     /// Blocked, for the given reason.
@@ -164,10 +164,10 @@ impl View {
         // Remove unwanted learners without waiting for others to catch up.
         let idle = |id: &&u64| !voters.contains(id) && !wanted.contains_key(id);
         if let Some(id) = self.nodes.keys().find(idle) {
-            return Step::Dismiss(*id);
+            return Step::Remove(*id);
         }
         if !learning.is_empty() {
-            return Step::Wait(format!("{} has yet to catch up", self.names(learning)));
+            return Step::Wait(format!("{} is still catching up", self.names(learning)));
         }
         let leaving: Vec<u64> =
             voters.iter().copied().filter(|id| !wanted.contains_key(id)).collect();
@@ -176,9 +176,9 @@ impl View {
         else {
             return Step::None;
         };
-        let mut staying = voters;
-        staying.remove(&id);
-        if let Err(error) = self.have_majority(&staying, &BTreeSet::new()) {
+        let mut remaining = voters;
+        remaining.remove(&id);
+        if let Err(error) = self.have_majority(&remaining, &BTreeSet::new()) {
             return Step::Wait(format!("{} cannot leave: {error}", self.names([id])));
         }
         if id == self.own_id { Step::Leave } else { Step::Demote(id) }
@@ -193,7 +193,7 @@ impl View {
             Step::AddLearner(_, info) => format!("{} added as learner", info.name),
             Step::Promote(id) => format!("{} promoted to voter", self.names([*id])),
             Step::Demote(id) => format!("{} demoted to learner", self.names([*id])),
-            Step::Dismiss(id) => format!("{} removed from the membership", self.names([*id])),
+            Step::Remove(id) => format!("{} removed from the membership", self.names([*id])),
             Step::Leave => {
                 format!("{} removed; transferring leadership", self.names([self.own_id]))
             }
@@ -216,7 +216,7 @@ impl Step {
             Self::Promote(id) => Some(ChangeMembers::AddVoterIds(BTreeSet::from([*id]))),
             Self::Demote(id) => Some(ChangeMembers::RemoveVoters(BTreeSet::from([*id]))),
             Self::Leave => Some(ChangeMembers::RemoveVoters(BTreeSet::from([own_id]))),
-            Self::Dismiss(id) => Some(ChangeMembers::RemoveNodes(BTreeSet::from([*id]))),
+            Self::Remove(id) => Some(ChangeMembers::RemoveNodes(BTreeSet::from([*id]))),
         }
     }
 }
@@ -267,7 +267,7 @@ mod tests {
                 }
                 Step::Promote(id) => drop(view.groups[0].insert(*id)),
                 Step::Demote(id) => drop(view.groups[0].remove(id)),
-                Step::Dismiss(id) => drop(view.nodes.remove(id)),
+                Step::Remove(id) => drop(view.nodes.remove(id)),
             }
             assert!(step.change(1).is_some());
             message.push(description);
@@ -280,7 +280,7 @@ mod tests {
         let mut view = cluster(&[1, 2, 3]);
         assert_eq!(
             steps(&mut view, &[1, 2, 3, 4]),
-            ["c4 added as learner", "c4 has yet to catch up"]
+            ["c4 added as learner", "c4 is still catching up"]
         );
         view.caught_up.insert(4);
         view.reached.insert(4);
@@ -294,7 +294,10 @@ mod tests {
     fn replaced_member_stays_until_its_successor_votes() {
         let mut view = cluster(&[1, 2, 3]);
         view.reached.remove(&3);
-        assert_eq!(steps(&mut view, &[1, 2, 4]), ["c4 added as learner", "c4 has yet to catch up"]);
+        assert_eq!(
+            steps(&mut view, &[1, 2, 4]),
+            ["c4 added as learner", "c4 is still catching up"]
+        );
         view.caught_up.insert(4);
         view.reached.insert(4);
         let rest =

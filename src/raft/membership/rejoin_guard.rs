@@ -28,15 +28,15 @@ pub(crate) enum Phase {
 /// This member's recovery phase and removal state.
 pub(crate) struct RejoinGuard {
     phase: Mutex<Phase>,
-    doubtful: AtomicBool,
-    dismissed: AtomicBool,
+    may_be_removed: AtomicBool,
+    removed: AtomicBool,
 }
 
 impl RejoinGuard {
     /// Starts in [`Phase::Shut`] if `joining`, otherwise in [`Phase::Open`].
     pub(crate) fn new(joining: bool) -> Self {
         let phase = Mutex::new(if joining { Phase::Shut } else { Phase::Open });
-        Self { phase, doubtful: AtomicBool::new(false), dismissed: AtomicBool::new(false) }
+        Self { phase, may_be_removed: AtomicBool::new(false), removed: AtomicBool::new(false) }
     }
 
     pub(crate) fn phase(&self) -> Phase {
@@ -51,23 +51,23 @@ impl RejoinGuard {
     }
 
     /// Records that the configuration omits this member, so it may have been removed.
-    pub(crate) fn doubt(&self) {
-        self.doubtful.store(true, Ordering::Release);
+    pub(crate) fn suspect_removal(&self) {
+        self.may_be_removed.store(true, Ordering::Release);
     }
 
     /// Whether this member must poll its peers to detect its removal.
-    pub(crate) fn is_doubtful(&self) -> bool {
-        self.doubtful.load(Ordering::Acquire)
+    pub(crate) fn may_be_removed(&self) -> bool {
+        self.may_be_removed.load(Ordering::Acquire)
     }
 
     /// Records that this member was removed and is about to stop.
-    pub(crate) fn dismiss(&self) {
-        self.dismissed.store(true, Ordering::Release);
+    pub(crate) fn mark_removed(&self) {
+        self.removed.store(true, Ordering::Release);
     }
 
     /// Whether this member was removed.
-    pub(crate) fn is_dismissed(&self) -> bool {
-        self.dismissed.load(Ordering::Acquire)
+    pub(crate) fn is_removed(&self) -> bool {
+        self.removed.load(Ordering::Acquire)
     }
 
     /// Whether this member may grant votes and pre-votes.

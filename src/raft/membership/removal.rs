@@ -24,7 +24,7 @@ static ROUND_PAUSE: Knob<Duration> = Knob::new(
 
 /// Shuts down a removed member.
 pub(crate) async fn leave<E: Env, S: StateMachine>(raft: &Raft<E, S>, guard: &RejoinGuard) {
-    guard.dismiss();
+    guard.mark_removed();
     // A task that panicked has reported that itself.
     drop(raft.shutdown().await);
 }
@@ -41,8 +41,8 @@ impl<E: Env, S: StateMachine> RemovalDetector<E, S> {
     /// Runs until this member is removed or the node stops.
     pub(crate) async fn run(self, mut stop: StopWatch<E>) {
         let stopping = Box::pin(stopped::<E>(&mut stop));
-        let asking = Box::pin(self.wait());
-        if let Select2::Second(()) = E::Rt::select2(stopping, asking).await {
+        let queries = Box::pin(self.wait());
+        if let Select2::Second(()) = E::Rt::select2(stopping, queries).await {
             leave(&self.raft, &self.guard).await;
         }
     }
@@ -50,7 +50,7 @@ impl<E: Env, S: StateMachine> RemovalDetector<E, S> {
     async fn wait(&self) {
         loop {
             E::Rt::sleep(ROUND_PAUSE.get()).await;
-            if !self.guard.is_doubtful() {
+            if !self.guard.may_be_removed() {
                 continue;
             }
             let answers = survey_peers(&self.links).await;

@@ -317,9 +317,9 @@ async fn reset<E: Env>(
     log.purge(owner.env.fs(), upto).await
 }
 
-fn report(doing: &str, result: &io::Result<()>) {
+fn report(operation: &str, result: &io::Result<()>) {
     if let Err(error) = result {
         flurm_base::sometimes!("a member stopped because its disk failed");
-        tracing::error!("could not {doing}: {error}; stopping Raft member");
+        tracing::error!("could not {operation}: {error}; stopping Raft member");
     }
 }

@@ -85,7 +85,7 @@ fn request(request: &Request) -> String {
         Request::Transfer { to, .. } => format!("transfer leadership to {to}"),
         Request::Survey => "survey".to_owned(),
         Request::Forward(bytes) => format!("forwarded request of {} bytes", bytes.0.len()),
-        Request::Dismiss(vote) => format!("removal notice, term {}", vote.term),
+        Request::Remove(vote) => format!("removal notice, term {}", vote.term),
     }
 }
 
@@ -107,7 +107,7 @@ fn reply(reply: &Reply) -> String {
         Reply::Survey(survey) => format!("survey: term {}", survey.term),
         Reply::Forward(bytes) => format!("forwarded answer of {} bytes", bytes.0.len()),
         Reply::Refused(text) => format!("refused: {}", text.0),
-        Reply::Dismissed => "removal acknowledged".to_owned(),
+        Reply::Removed => "removal acknowledged".to_owned(),
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) enum RequestError {
     ImpossibleSnapshot,
     #[error("another leader was elected")]
     Deposed,
-    #[error("this member takes no forwarded requests yet")]
+    #[error("this member does not accept forwarded requests yet")]
     NoHandler,
     #[error("the answer is too large")]
     AnswerTooLarge,

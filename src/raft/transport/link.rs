@@ -60,7 +60,7 @@ static PING_EVERY: Knob<Duration> = Knob::new(
     Duration::from_millis(900),
 );
 /// The connection is closed after receiving nothing for this long.
-pub(super) static SILENCE_MAX: Knob<Duration> = Knob::new(
+pub(super) static IDLE_TIMEOUT: Knob<Duration> = Knob::new(
     "raft.link.silence_max",
     Duration::from_secs(2),
     Duration::from_secs(2),
@@ -332,8 +332,8 @@ impl<E: Env, H: Handshake> Driver<E, H> {
         self.env.random(&mut random);
         let side = Side { cluster: self.target.cluster.clone(), id: self.target.own_id, random };
         let (peer, lane) = (self.target.peer, self.target.lane);
-        let shaking = handshake::open(&mut stream, &*self.hook, side, peer, lane);
-        match Rt::<E>::timeout(HANDSHAKE_WAIT.get(), shaking).await {
+        let handshaking = handshake::open(&mut stream, &*self.hook, side, peer, lane);
+        match Rt::<E>::timeout(HANDSHAKE_WAIT.get(), handshaking).await {
             Ok(ciphers) => Ok((stream, ciphers?)),
             Err(_) => Err(ConnectionError::Timeout("handshake")),
         }
@@ -396,7 +396,7 @@ impl<E: Env, H: Handshake> Driver<E, H> {
             if tick <= now {
                 tick = now + PING_EVERY.get();
                 let silence = now.saturating_duration_since(self.shared.lock().last_received);
-                if SILENCE_MAX.get() <= silence {
+                if IDLE_TIMEOUT.get() <= silence {
                     return Some(format!("nothing received for {} ms", silence.as_millis()));
                 }
                 // The server closes a silent bulk connection early.

@@ -42,7 +42,7 @@ pub(crate) enum Request {
     /// An opaque request for the host's forward handler.
     Forward(Blob),
     /// Removal notice from the leader that holds this vote.
-    Dismiss(StoredVote),
+    Remove(StoredVote),
 }
 
 /// A request for a vote.
@@ -72,8 +72,8 @@ pub(crate) enum Reply {
     Forward(Blob),
     /// Rejects any request, with the reason.
     Refused(Text),
-    /// To `Dismiss`.
-    Dismissed,
+    /// To `Remove`.
+    Removed,
 }
 
 /// Result of AppendEntries.
@@ -238,7 +238,7 @@ mod tests {
             Request::Transfer { vote, to: 3, last: None },
             Request::Survey,
             Request::Forward(blob(b"hello")),
-            Request::Dismiss(vote),
+            Request::Remove(vote),
         ]
     }
 

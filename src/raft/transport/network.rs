@@ -171,7 +171,7 @@ impl<E: Env> Client<E> {
                 | Reply::Survey(_)
                 | Reply::Forward(_)
                 | Reply::Refused(_)
-                | Reply::Dismissed => return Ok(self.unexpected_reply()?),
+                | Reply::Removed => return Ok(self.unexpected_reply()?),
             }
         }
     }

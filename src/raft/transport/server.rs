@@ -44,7 +44,7 @@ static HANDSHAKE_WAIT: Knob<Duration> = Knob::new(
     Duration::from_secs(10),
 );
 /// Idle timeout of a connection; peers ping twice a second.
-static SILENCE_MAX: Knob<Duration> = Knob::new(
+static IDLE_TIMEOUT: Knob<Duration> = Knob::new(
     "raft.server.silence_max",
     Duration::from_secs(10),
     Duration::from_secs(3),
@@ -179,9 +179,9 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
         mut ticket: Ticket<E::Rt>,
         stop: StopWatch<E>,
     ) {
-        let shaking = Box::pin(self.authenticate(&mut stream, &ticket.place));
-        let shaking = E::Rt::timeout(HANDSHAKE_WAIT.get(), shaking);
-        let accepted = match E::Rt::select2(&mut ticket.displaced, shaking).await {
+        let handshaking = Box::pin(self.authenticate(&mut stream, &ticket.place));
+        let handshaking = E::Rt::timeout(HANDSHAKE_WAIT.get(), handshaking);
+        let accepted = match E::Rt::select2(&mut ticket.displaced, handshaking).await {
             Select2::First(_) => Err(ConnectionError::Displaced),
             Select2::Second(Ok(accepted)) => accepted,
             Select2::Second(Err(_)) => Err(ConnectionError::Timeout("handshake")),
@@ -268,8 +268,8 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             let reading = decryptor.read(&mut reader, max);
             // A silent peer has given the connection up and retried its forwarded requests, so a
             // late copy could undo a refusal.
-            let silence_max = if lane == Lane::Bulk { &link::SILENCE_MAX } else { &SILENCE_MAX };
-            let frame = match E::Rt::timeout(silence_max.get(), reading).await {
+            let idle_timeout = if lane == Lane::Bulk { &link::IDLE_TIMEOUT } else { &IDLE_TIMEOUT };
+            let frame = match E::Rt::timeout(idle_timeout.get(), reading).await {
                 Ok(Ok(frame)) => frame,
                 Ok(Err(error)) => return self.read_failed(peer, &error),
                 Err(_) => return "idle timeout".to_owned(),
@@ -445,7 +445,7 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
             }
             Request::Survey => Ok(Reply::Survey(survey(&self.raft, &self.guard))),
             Request::Forward(bytes) => self.forward(peer, bytes).await,
-            Request::Dismiss(vote) => self.dismiss(peer, vote),
+            Request::Remove(vote) => self.mark_removed(peer, vote),
             Request::Snapshot { .. } => Err(RequestError::LooseChunk),
         }
     }
@@ -483,18 +483,18 @@ impl<E: Env, S: StateMachine, H: Handshake> Server<E, S, H> {
     }
 
     /// Handles a removal notice, unless it comes from a deposed leader.
-    fn dismiss(&self, peer: u64, vote: StoredVote) -> Result<Reply, RequestError> {
+    fn mark_removed(&self, peer: u64, vote: StoredVote) -> Result<Reply, RequestError> {
         self.check(peer, vote, true)?;
         if vote.term < self.raft.metrics().borrow_watched().current_term {
             return Err(RequestError::Deposed);
         }
-        self.guard.dismiss();
+        self.guard.mark_removed();
         let raft = self.raft.clone();
         drop(E::Rt::spawn(async move {
             // A task that panicked has reported that itself.
             drop(raft.shutdown().await);
         }));
-        Ok(Reply::Dismissed)
+        Ok(Reply::Removed)
     }
 
     async fn forward(&self, peer: u64, bytes: Blob) -> Result<Reply, RequestError> {

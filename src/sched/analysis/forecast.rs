@@ -18,7 +18,7 @@ use crate::{ExpectedRelease, JobView, NodeView, Policy, Snapshot, plan_under};
 /// Assumed run time of an unlimited job, as Slurm displays it.
 const UNLIMITED_RUN: Span = Span::secs(365 * 24 * 3600);
 /// Budget of pending job visits per forecast; beyond it, other pending jobs are ignored.
-const LOOKS_MAX: usize = 200_000;
+const VISITS_MAX: usize = 200_000;
 /// Allowances of work after which a forecast ignores other pending jobs. At twice as many it fails.
 const ALLOWANCES: u64 = 16;
 /// Minimum number of passes that the budget must allow for the whole queue to be simulated.
@@ -123,7 +123,7 @@ fn snapshot_for(
     requested: ForecastTarget<'_>,
 ) -> Option<(Snapshot, JobId)> {
     // A queue that is too long to simulate is not copied.
-    let is_short = cluster.pending_count() <= LOOKS_MAX / TIMES_MIN;
+    let is_short = cluster.pending_count() <= VISITS_MAX / TIMES_MIN;
     let mut snapshot =
         if is_short { Snapshot::of(cluster, now) } else { Snapshot::without_pending(cluster, now) };
     let job = match requested {
@@ -150,13 +150,13 @@ pub(crate) fn forecast_in(
     until: Occupants,
     job: JobId,
 ) -> Option<Forecast> {
-    let looks = LOOKS_MAX / snapshot.pending.len().max(1);
-    if looks >= TIMES_MIN {
-        return Projection { snapshot, until }.start_of(job, looks);
+    let visits = VISITS_MAX / snapshot.pending.len().max(1);
+    if visits >= TIMES_MIN {
+        return Projection { snapshot, until }.start_of(job, visits);
     }
     // The queue is too long to simulate: find the earliest fit, ignoring other pending jobs.
     snapshot.pending.retain(|waiting| waiting.id == job);
-    Projection { snapshot, until }.start_of(job, LOOKS_MAX)
+    Projection { snapshot, until }.start_of(job, VISITS_MAX)
 }
 
 /// View of a hypothetical job with the lowest priority.
@@ -241,8 +241,8 @@ impl Projection {
         let (effort, policy, mut places) =
             (Effort::begin(), Policy::for_queries(), BTreeMap::new());
         for _ in (0..times_max).take_while(|_| !effort.exceeds(2 * ALLOWANCES)) {
-            let is_hurried = effort.exceeds(ALLOWANCES);
-            if is_hurried {
+            let is_over_budget = effort.exceeds(ALLOWANCES);
+            if is_over_budget {
                 self.snapshot.pending.retain(|waiting| waiting.id == job);
             }
             self.update_releases();
@@ -259,7 +259,7 @@ impl Projection {
                 self.start(start, &places);
             }
             self.advance()?;
-            let planned = plan.planned.get(&job).filter(|_| is_hurried);
+            let planned = plan.planned.get(&job).filter(|_| is_over_budget);
             while planned.is_some_and(|it| self.snapshot.now < it.start) {
                 self.advance()?;
             }

@@ -26,7 +26,7 @@ const NOBODY: User = (u64::MAX, false);
 #[derive(Clone, Default)]
 struct DemandCache {
     /// Jobs of at least this duration cannot start now.
-    hopeless: Option<Span>,
+    blocked_from: Option<Span>,
     /// Whether the demand fits on the usable nodes when they are idle.
     possible: Option<bool>,
 }
@@ -80,7 +80,7 @@ pub(crate) struct Backfill<'a> {
     last_booked: Option<JobId>,
     /// Whether the timeline still has the booking of a job that has started.
     pub(crate) has_stale_booking: bool,
-    learnt: BTreeMap<&'a str, BTreeMap<Demand, DemandCache>>,
+    cached: BTreeMap<&'a str, BTreeMap<Demand, DemandCache>>,
     floors: BTreeMap<&'a str, StartBounds>,
     /// The least [`Policy::delay_limit`] of the booked jobs.
     delay_limit: Time,
@@ -104,7 +104,7 @@ impl<'a> Backfill<'a> {
             bookings_made: 0,
             last_booked: None,
             has_stale_booking: false,
-            learnt: BTreeMap::new(),
+            cached: BTreeMap::new(),
             floors: BTreeMap::new(),
             delay_limit: Time(i64::MAX),
             uses_learned_limits: policy.learns_run_times,
@@ -118,8 +118,8 @@ impl<'a> Backfill<'a> {
         Some(self.licenses.get_or_insert_with(|| LicenseTimeline::new(self.snapshot, cluster)))
     }
 
-    fn learnt(&mut self, partition: &'a str, demand: &Demand) -> &mut DemandCache {
-        let of_partition = self.learnt.entry(partition).or_default();
+    fn cached(&mut self, partition: &'a str, demand: &Demand) -> &mut DemandCache {
+        let of_partition = self.cached.entry(partition).or_default();
         if !of_partition.contains_key(demand) {
             of_partition.insert(demand.clone(), DemandCache::default());
         }
@@ -149,12 +149,12 @@ impl<'a> Backfill<'a> {
         candidates: &[usize],
         length: Span,
     ) -> Option<Placed> {
-        if self.learnt(partition, demand).hopeless.is_some_and(|known| known <= length) {
+        if self.cached(partition, demand).blocked_from.is_some_and(|known| known <= length) {
             return None;
         }
         let placed = self.place_now(demand, nodes, candidates, length);
         if placed.is_none() {
-            self.learnt(partition, demand).hopeless = Some(length);
+            self.cached(partition, demand).blocked_from = Some(length);
         }
         placed
     }
@@ -266,8 +266,8 @@ impl<'a> Backfill<'a> {
                 licenses.unbook(&counts, booking.from, length);
             }
         }
-        for learnt in self.learnt.values_mut().flat_map(BTreeMap::values_mut) {
-            learnt.hopeless = None;
+        for cached in self.cached.values_mut().flat_map(BTreeMap::values_mut) {
+            cached.blocked_from = None;
         }
         self.floors.clear();
     }
@@ -400,14 +400,14 @@ impl<'a> Backfill<'a> {
         self.timeline.as_mut().expect("initialized above")
     }
 
-    /// Whether the demand fits on idle nodes; calls `look` once per demand and partition.
+    /// Whether the demand fits on idle nodes; calls `fits` once per demand and partition.
     pub(crate) fn is_feasible_cached(
         &mut self,
         partition: &'a str,
         demand: &Demand,
-        look: impl FnOnce() -> bool,
+        fits: impl FnOnce() -> bool,
     ) -> bool {
-        *self.learnt(partition, demand).possible.get_or_insert_with(look)
+        *self.cached(partition, demand).possible.get_or_insert_with(fits)
     }
 
     /// When and where jobs are expected to start; `nodes` are the snapshot's.

@@ -197,7 +197,7 @@ impl Timeline {
                 let tenants = self.present[*at].tenants.with(user.0, user.1);
                 self.present[*at].tenants = tenants;
                 self.window[*at].tenants = tenants;
-                self.look_at_now(&[*at]);
+                self.scan_present(&[*at]);
             }
         }
         self.count_total(from, until, &parts, -1);
@@ -219,7 +219,7 @@ impl Timeline {
             if booking.from > self.now {
                 self.booked[*at] -= 1;
             } else {
-                self.look_at_now(&[*at]);
+                self.scan_present(&[*at]);
             }
         }
     }
@@ -276,11 +276,11 @@ impl Timeline {
             }
         }
         let placed = place(demand, &self.present, candidates);
-        self.look_at_now(&planned);
+        self.scan_present(&planned);
         placed
     }
 
-    fn look_at_now(&mut self, nodes: &[usize]) {
+    fn scan_present(&mut self, nodes: &[usize]) {
         for at in nodes {
             show(&mut self.present[*at], self.profiles[*at].over(self.now, self.now));
         }
@@ -327,7 +327,7 @@ impl Timeline {
         gate: &ReservationFilter<'_>,
     ) -> Option<(Time, Placed)> {
         let suits = |at: &&usize| demand.suits(&self.present[**at]);
-        let suiting: Cow<'_, [usize]> = match demand.filters_nodes() {
+        let eligible: Cow<'_, [usize]> = match demand.filters_nodes() {
             true => members.iter().filter(suits).copied().collect(),
             false => Cow::Borrowed(members),
         };
@@ -335,7 +335,7 @@ impl Timeline {
         work::count(members.len() / if demand.filters_nodes() { 4 } else { SCANNED_PER_OPERATION });
         let mut rooms = Capacities::new(self.profiles.len(), demand);
         let (profiles, full_until) = (&self.profiles, &self.full_until);
-        let mut look = WindowSearch {
+        let mut search = WindowSearch {
             demand,
             length,
             profiles,
@@ -343,9 +343,9 @@ impl Timeline {
             full_spans: &mut self.full_spans,
             window: &mut self.window,
         };
-        for at in suiting.iter() {
+        for at in eligible.iter() {
             rooms.is_member[*at] = true;
-            look.measure(*at, from, &mut rooms);
+            search.measure(*at, from, &mut rooms);
         }
         // Steps that leave the window at its front, and those that come into it at its end.
         let mut gone = self.changes.range((Excluded(from), Unbounded));
@@ -358,16 +358,16 @@ impl Timeline {
             let is_new = std::mem::take(&mut rooms.grew) || gate.opens_at(at);
             untried += usize::from(is_new && rooms.may_suffice(demand));
             if untried >= stride || untried > 0 && next.is_none() {
-                if let Some(placed) = look.place(&suiting, &rooms, gate, at) {
+                if let Some(placed) = search.place(&eligible, &rooms, gate, at) {
                     return Some((at, placed));
                 }
                 (untried, stride) = (0, if effort.exceeds(1) { 4 * stride } else { 1 });
             }
             let (next, left) = next?;
             at = *next;
-            look.measure_all(left, at, &mut rooms);
+            search.measure_all(left, at, &mut rooms);
             while let Some((_, come)) = coming.next_if(|(time, _)| **time < at + length) {
-                look.measure_all(come, at, &mut rooms);
+                search.measure_all(come, at, &mut rooms);
             }
         }
     }
@@ -387,15 +387,15 @@ impl WindowSearch<'_> {
     /// Tries a placement in the current window, if reservations allow a start at `at`.
     fn place(
         &self,
-        suiting: &[usize],
+        eligible: &[usize],
         rooms: &Capacities,
         gate: &ReservationFilter<'_>,
         at: Time,
     ) -> Option<Placed> {
-        work::count(suiting.len() / SCANNED_PER_OPERATION);
+        work::count(eligible.len() / SCANNED_PER_OPERATION);
         let bounds = gate.bounds(at).ok()?;
         let allows = |node: &usize| bounds.is_open() || bounds.allow(&self.window[*node].name);
-        let open = suiting.iter().copied().filter(|node| rooms.cpus[*node] > 0);
+        let open = eligible.iter().copied().filter(|node| rooms.cpus[*node] > 0);
         let open: Vec<usize> = open.filter(allows).collect();
         match bounds.has_parts() {
             true => place(

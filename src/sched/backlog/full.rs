@@ -83,7 +83,7 @@ impl Backlog {
                 Ok(sampled) if sampled.open.is_empty() => {
                     return Ok(conclude(&self.cluster, &snapshot, &sample, sampled, sizes.head));
                 }
-                Ok(sampled) => sample.deepen(&sampled.open),
+                Ok(sampled) => sample.read_more(&sampled.open),
                 Err(panic) => {
                     let (plan, found) = crate::plan_isolating_under(&mut snapshot, &usage, policy);
                     let is_explained = plan.is_ok() && !found.is_empty();

@@ -108,7 +108,7 @@ impl Backlog {
             if open.is_empty() && short.is_empty() {
                 return pass;
             }
-            sample.deepen(&open);
+            sample.read_more(&open);
             for at in short {
                 let more = lanes[at].read * (GROWTH - 1);
                 lanes[at].read(more, count, &mut sample);

@@ -52,7 +52,7 @@ impl<'b> Sample<'b> {
     }
 
     /// Reads more members of the classes whose last jobs are `open`, given in queue order.
-    pub(super) fn deepen(&mut self, open: &[JobId]) {
+    pub(super) fn read_more(&mut self, open: &[JobId]) {
         for (nth, job) in open.iter().enumerate() {
             let Some(at) = self.last.remove(job) else { continue };
             // The first of them may fill the whole head of the queue.

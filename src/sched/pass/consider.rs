@@ -343,9 +343,9 @@ impl<'a> Pass<'a> {
                 // Hold its licenses until the nodes are released. If no job is leaving, it waits
                 // for a booking instead, which may be far off.
                 let room = &self.snapshot.room;
-                let is_leaving =
+                let is_ending =
                     || !room.going.is_empty() || room.victims.iter().any(|it| it.is_aside);
-                if !licenses.is_empty() && is_leaving() {
+                if !licenses.is_empty() && is_ending() {
                     self.withheld.insert(job.id, self.licenses.take_free(licenses));
                 }
             }

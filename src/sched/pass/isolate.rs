@@ -73,8 +73,8 @@ pub fn plan_isolating_under(
             return (Err(panic), culprits);
         }
         let suspect = snapshot.pending.iter().position(|job| Some(job.id) == current);
-        let blamed = suspect.filter(|at| is_to_blame(snapshot, *at, rules));
-        let Some(at) = blamed.or_else(|| bisect(snapshot.clone(), rules)) else {
+        let cause = suspect.filter(|at| causes_panic(snapshot, *at, rules));
+        let Some(at) = cause.or_else(|| bisect(snapshot.clone(), rules)) else {
             return (Err(panic), culprits);
         };
         let job = snapshot.pending.remove(at);
@@ -93,7 +93,7 @@ fn try_pass(
 }
 
 /// Returns whether the pass gets past the job at index `at` once a plain job replaces it.
-fn is_to_blame(snapshot: &mut Snapshot, at: usize, rules: Rules<'_, '_>) -> bool {
+fn causes_panic(snapshot: &mut Snapshot, at: usize, rules: Rules<'_, '_>) -> bool {
     let job = &snapshot.pending[at];
     let plain = JobView {
         spec: plain_spec(&job.spec),
@@ -127,7 +127,7 @@ fn bisect(mut snapshot: Snapshot, rules: Rules<'_, '_>) -> Option<usize> {
         }
     }
     snapshot.pending = all[..bad].to_vec();
-    bad.checked_sub(1).filter(|at| is_to_blame(&mut snapshot, *at, rules))
+    bad.checked_sub(1).filter(|at| causes_panic(&mut snapshot, *at, rules))
 }
 
 /// A request for one CPU by the same user.
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn one_call_blames_a_bounded_number_of_jobs() {
-        let (started, blamed) = outcome(Place::Placement, "bad", &["bad"; CULPRITS_MAX + 1]);
-        assert_eq!((started, blamed.len()), (None, CULPRITS_MAX));
+        let (started, cause) = outcome(Place::Placement, "bad", &["bad"; CULPRITS_MAX + 1]);
+        assert_eq!((started, cause.len()), (None, CULPRITS_MAX));
     }
 }

@@ -121,11 +121,11 @@ impl<'a> Pass<'a> {
         let planned = may_reserve && self.book_or_defer(booking, request);
         let allowed = within(&self.nodes, bounds, &usable);
         let fenced = self.fenced(std::slice::from_ref(demand), partition, bounds, Some(VACANT));
-        let look = || place(&fenced[0], self.vacant.of(self.snapshot), &allowed).is_some();
+        let fits = || place(&fenced[0], self.vacant.of(self.snapshot), &allowed).is_some();
         let backfill = self.backfill.as_mut().expect("backfill is enabled");
         let waits_for_others = match bounds.is_open() {
-            true => planned || backfill.is_feasible_cached(name, demand, look),
-            false => look(),
+            true => planned || backfill.is_feasible_cached(name, demand, fits),
+            false => fits(),
         };
         if !waits_for_others {
             return self.explain_shortfall(request);

@@ -99,7 +99,7 @@ pub(crate) struct PreemptPlanner<'a> {
     /// Licenses that are being released and are not promised yet.
     returning: BTreeMap<&'a str, u32>,
     dry_runs: u32,
-    vain: BTreeSet<FailedRequest>,
+    failed: BTreeSet<FailedRequest>,
     /// The partial-node reservations of which this pass has allocated or promised something. Only the
     /// next snapshot tells which of their cores are left.
     claimed: BTreeSet<&'a str>,
@@ -124,7 +124,7 @@ impl<'a> PreemptPlanner<'a> {
             later: None,
             returning,
             dry_runs: 0,
-            vain: BTreeSet::new(),
+            failed: BTreeSet::new(),
             claimed: BTreeSet::new(),
         }
     }
@@ -168,7 +168,7 @@ impl<'a> PreemptPlanner<'a> {
         let demands = request.demands_without(self.snapshot, &[]);
         let room = &self.snapshot.room;
         self.later.get_or_insert_with(|| ProjectedNodes::new(nodes, room));
-        let aside = self.suspended_for(request);
+        let claims = self.suspended_for(request);
         let missing = self.still_missing(request.missing);
         if !missing.is_empty() {
             let request = PreemptRequest { missing: &missing, ..*request };
@@ -177,10 +177,10 @@ impl<'a> PreemptPlanner<'a> {
         }
         for nth in request.started..request.job.tasks_startable {
             let later = self.later.as_mut().expect("initialized above");
-            let placed = later.place_without(&demands, request.allowed, &aside);
+            let placed = later.place_without(&demands, request.allowed, &claims);
             if placed.is_some()
-                && !aside.is_empty()
-                && let Some(start) = self.dry_run(request, &aside, nth, false)
+                && !claims.is_empty()
+                && let Some(start) = self.dry_run(request, &claims, nth, false)
             {
                 flurm_base::sometimes!("a job starts where another stands aside");
                 return PreemptOutcome::Starts(start);
@@ -195,7 +195,7 @@ impl<'a> PreemptPlanner<'a> {
                 };
                 return summary.map_or(promised, PreemptOutcome::Preempt);
             };
-            if let Some(preempt) = self.avoid_bookings(request, &demands, &aside, nth) {
+            if let Some(preempt) = self.avoid_bookings(request, &demands, &claims, nth) {
                 return PreemptOutcome::Preempt(preempt);
             }
             let later = self.later.as_mut().expect("initialized above");
@@ -278,7 +278,7 @@ impl<'a> PreemptPlanner<'a> {
         let PreemptRequest { job, partition, demands, missing, .. } = *request;
         let rank = request.rank(self.snapshot);
         let last = demands.last()?.clone();
-        let vain = (
+        let failed = (
             partition.conf.name.clone(),
             rank.clone(),
             last,
@@ -286,7 +286,7 @@ impl<'a> PreemptPlanner<'a> {
             missing.to_vec(),
             request.allowed.len(),
         );
-        if request.bounds.is_open() && self.vain.contains(&vain) {
+        if request.bounds.is_open() && self.failed.contains(&failed) {
             return None;
         }
         let (candidates, suspended) = (self.candidates(&rank), &self.suspended_for(request));
@@ -322,7 +322,7 @@ impl<'a> PreemptPlanner<'a> {
         }
         flurm_base::sometimes!("no victims would help a job");
         if request.bounds.is_open() {
-            self.vain.insert(vain);
+            self.failed.insert(failed);
         }
         None
     }
@@ -359,7 +359,7 @@ impl<'a> PreemptPlanner<'a> {
                 .chain(returning_licenses(snapshot, self.policy))
                 .for_each(|held| licenses.give_back(held));
         }
-        let rehearsal = Snapshot {
+        let trial_snapshot = Snapshot {
             now: snapshot.now,
             select: snapshot.select,
             planned_max: snapshot.planned_max,
@@ -377,7 +377,7 @@ impl<'a> PreemptPlanner<'a> {
             },
             near: snapshot.near,
         };
-        let plan = crate::plan_under(&rehearsal, self.ledger.clone(), self.policy);
+        let plan = crate::plan_under(&trial_snapshot, self.ledger.clone(), self.policy);
         let is_its = |start: &Start| start.job == id && start.partition == request.job.target(name);
         plan.starts.into_iter().filter(is_its).nth(before as usize)
     }

@@ -22,10 +22,10 @@ impl<'c> Claims<'c> {
 
     /// Collects the claims of `jobs` only.
     pub(crate) fn among(cluster: &'c Cluster, jobs: impl Iterator<Item = &'c Job>) -> Self {
-        let mut standing: Vec<&Job> = jobs.filter(|job| job.stands_aside()).collect();
-        standing.sort_by_key(|job| (Reverse(tier(cluster, job)), job.id));
+        let mut suspended: Vec<&Job> = jobs.filter(|job| job.stands_aside()).collect();
+        suspended.sort_by_key(|job| (Reverse(tier(cluster, job)), job.id));
         let mut by_node: BTreeMap<&NodeName, Vec<(JobId, &BitSet)>> = BTreeMap::new();
-        for job in standing {
+        for job in suspended {
             let shares = job.allocation.iter().flat_map(|all| all.all());
             for share in shares.filter(|share| share.is_open() && !share.is_shared()) {
                 by_node.entry(&share.node).or_default().push((job.id, &share.cores));
@@ -41,7 +41,7 @@ impl<'c> Claims<'c> {
         };
         let mut cores = share.cores.clone();
         let before = claims.iter().take_while(|(id, _)| *id != job.id);
-        before.for_each(|(_, theirs)| cores.subtract(theirs));
+        before.for_each(|(_, other_share)| cores.subtract(other_share));
         self.cpus_of(share, &cores)
     }
 
@@ -52,12 +52,16 @@ impl<'c> Claims<'c> {
         }
         let mut cores = share.cores.clone();
         let claims = self.by_node.get(&share.node).into_iter().flatten();
-        claims.take_while(|(id, _)| *id != job.id).for_each(|(_, theirs)| cores.subtract(theirs));
+        claims
+            .take_while(|(id, _)| *id != job.id)
+            .for_each(|(_, other_share)| cores.subtract(other_share));
         for other in self.cluster.jobs_on(&share.node) {
             let runs = other.base != flurm_model::JobBase::Suspended;
-            let theirs = other.allocation.as_ref().and_then(|all| all.share(&share.node));
-            if let Some(theirs) = theirs.filter(|theirs| runs && theirs.is_open()) {
-                cores.subtract(&theirs.cores);
+            let other_share = other.allocation.as_ref().and_then(|all| all.share(&share.node));
+            if let Some(other_share) =
+                other_share.filter(|other_share| runs && other_share.is_open())
+            {
+                cores.subtract(&other_share.cores);
             }
         }
         self.cpus_of(share, &cores)

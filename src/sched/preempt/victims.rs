@@ -161,8 +161,8 @@ impl PreemptCandidates {
             }
             let runs = job.base == flurm_model::JobBase::Running || is_aside;
             // A gang-suspended job is a candidate only if its preempt mode is suspend.
-            let makes_room = mode.is_some_and(|mode| !is_aside || mode == PreemptMode::Suspend);
-            if !runs || summary || !makes_room {
+            let is_preemptable = mode.is_some_and(|mode| !is_aside || mode == PreemptMode::Suspend);
+            if !runs || summary || !is_preemptable {
                 continue;
             }
             let (Some(start), Some(from)) = (job.start, cluster.preemptable_from(job)) else {

@@ -50,8 +50,8 @@ pub(super) fn place(
             return Some(placed);
         }
         chosen.retain(|at| !is_required(at));
-        let poorest = chosen.into_iter().min_by_key(|at| units_at(demand, nodes, *at))?;
-        open.remove(&nodes[poorest].index);
+        let smallest = chosen.into_iter().min_by_key(|at| units_at(demand, nodes, *at))?;
+        open.remove(&nodes[smallest].index);
     }
     None
 }

@@ -98,7 +98,7 @@ pub(crate) fn place_anywhere(
     candidates: &[usize],
 ) -> Option<Placed> {
     if !demand.constraint.same.is_empty() {
-        return place_alike(demand, nodes, candidates);
+        return place_matching(demand, nodes, candidates);
     }
     if !demand.constraint.counts.is_empty() {
         return place_counted(demand, nodes, candidates);
@@ -166,16 +166,19 @@ fn share(demand: &Demand, node: &NodeView, grant: Grant) -> Share {
 }
 
 /// Handles `[a|b]`: all nodes must share the first alternative that fits.
-fn place_alike(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
+fn place_matching(demand: &Demand, nodes: &[NodeView], candidates: &[usize]) -> Option<Placed> {
     let mut plain = demand.clone();
     plain.constraint.same = Vec::new();
     // A constraint can list hundreds of alternatives that select the same nodes.
     let mut tried = BTreeSet::new();
     demand.constraint.same.iter().find_map(|same| {
         flurm_base::work::count(candidates.len() / 4);
-        let alike = |at: &&usize| same.met_by(&nodes[**at].features);
-        let alike: Vec<usize> = candidates.iter().filter(alike).copied().collect();
-        tried.insert(alike.clone()).then(|| place_anywhere(&plain, nodes, &alike))?
+        let matches_features = |at: &&usize| same.met_by(&nodes[**at].features);
+        let matches_features: Vec<usize> =
+            candidates.iter().filter(matches_features).copied().collect();
+        tried
+            .insert(matches_features.clone())
+            .then(|| place_anywhere(&plain, nodes, &matches_features))?
     })
 }
 

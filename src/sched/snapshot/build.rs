@@ -76,7 +76,7 @@ impl Snapshot {
         nodes: &[&Node],
         running: &[&Job],
     ) -> Self {
-        Self::hardware(cluster, now, nodes, Rooms::All).with_releases(cluster, nodes, running)
+        Self::hardware(cluster, now, nodes, CopiedNodes::All).with_releases(cluster, nodes, running)
     }
 
     /// Like [`Self::resources`], for a pass that neither preempts nor oversubscribes.
@@ -86,7 +86,8 @@ impl Snapshot {
         nodes: &[&Node],
         running: &[&Job],
     ) -> Self {
-        Self::hardware(cluster, now, nodes, Rooms::Free).with_releases(cluster, nodes, running)
+        Self::hardware(cluster, now, nodes, CopiedNodes::Free)
+            .with_releases(cluster, nodes, running)
     }
 
     fn with_releases(self, cluster: &Cluster, nodes: &[&Node], running: &[&Job]) -> Self {
@@ -119,7 +120,7 @@ impl Snapshot {
 
     /// Like [`Self::idle`], restricted to `nodes`, which must be in configuration order.
     pub(crate) fn idle_of(cluster: &Cluster, now: Time, nodes: &[&Node]) -> Self {
-        let mut idle = Self::hardware(cluster, now, nodes, Rooms::All);
+        let mut idle = Self::hardware(cluster, now, nodes, CopiedNodes::All);
         idle.keep_filters(NodeFilters::of(cluster, nodes, true));
         for node in &mut idle.nodes {
             node.usable = true;
@@ -135,7 +136,7 @@ impl Snapshot {
         }
     }
 
-    fn hardware(cluster: &Cluster, now: Time, nodes: &[&Node], rooms: Rooms) -> Self {
+    fn hardware(cluster: &Cluster, now: Time, nodes: &[&Node], rooms: CopiedNodes) -> Self {
         let topology = &cluster.settings().topology;
         let is_sample = nodes.len() <= SAMPLE_NODES_MAX;
         let ways = topology
@@ -143,7 +144,7 @@ impl Snapshot {
         let way = |node: &Node| ways.get(&node.conf.name).map(|way| Arc::from(&way[..]));
         let view = |(at, node): (usize, &&Node)| NodeView {
             way_up: way(node).unwrap_or_default(),
-            ..node_view(cluster, node, if at == 0 { Rooms::All } else { rooms })
+            ..node_view(cluster, node, if at == 0 { CopiedNodes::All } else { rooms })
         };
         let mut views: Vec<NodeView> = nodes.iter().enumerate().map(view).collect();
         let connected = cluster.fabrics().all().next().is_some();
@@ -196,7 +197,7 @@ impl Snapshot {
 const SAMPLE_NODES_MAX: usize = 32;
 
 /// Added to the weight of nodes that have to boot first: they come after all others.
-pub(crate) const ASLEEP: u32 = 1 << 31;
+pub(crate) const BOOT_WEIGHT: u32 = 1 << 31;
 /// Added too unless the boot has begun.
 const POWERED_DOWN: u32 = 1 << 30;
 /// The requests for which a node leaves service once it is idle.
@@ -204,21 +205,21 @@ const LEAVES: u32 = NodeFlags::REBOOT_REQUESTED | NodeFlags::POWER_DOWN;
 
 /// The nodes whose cores and devices a snapshot copies.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rooms {
+pub(super) enum CopiedNodes {
     All,
     /// The first, for [`Snapshot::rules`], and those with a free CPU. The others
     /// can only be booked, which is done by counts.
     Free,
 }
 
-pub(super) fn node_view(cluster: &Cluster, node: &Node, rooms: Rooms) -> NodeView {
+pub(super) fn node_view(cluster: &Cluster, node: &Node, rooms: CopiedNodes) -> NodeView {
     let used = cluster.node_use(&node.conf.name);
-    let has_room = rooms == Rooms::All || used.cpus_of(&node.conf) < node.conf.usable_cpus();
+    let has_room = rooms == CopiedNodes::All || used.cpus_of(&node.conf) < node.conf.usable_cpus();
     let gres = cluster.gres_shared(&node.conf.name);
     NodeView {
         name: node.conf.name.clone(),
         index: node.index,
-        weight: if node.boots_for_jobs() { ASLEEP } else { 0 }
+        weight: if node.boots_for_jobs() { BOOT_WEIGHT } else { 0 }
             | if node.flags.has(NodeFlags::POWERED_DOWN) { POWERED_DOWN } else { 0 }
             | node.conf.weight,
         // An idle node is about to reboot or power down, which a start would postpone.
@@ -273,7 +274,7 @@ pub(super) fn add_leaves(
     position: impl Fn(&NodeName) -> Option<usize>,
     jobs: &[&Job],
 ) {
-    let aside = crate::preempt::suspended::Claims::among(cluster, jobs.iter().copied());
+    let claims = crate::preempt::suspended::Claims::among(cluster, jobs.iter().copied());
     for job in jobs {
         let Some(allocation) = &job.allocation else { continue };
         let held_until = OnceCell::new();
@@ -287,7 +288,7 @@ pub(super) fn add_leaves(
                 job: job.id,
                 at,
                 node,
-                cpus: if job.gives_cpus_away() { 0 } else { aside.left_by(job, share) },
+                cpus: if job.gives_cpus_away() { 0 } else { claims.left_by(job, share) },
                 memory_mb: share.memory_mb,
                 whole_node: closes_node(cluster, share),
                 shared: share.is_shared(),

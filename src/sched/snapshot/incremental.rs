@@ -7,7 +7,7 @@ use flurm_base::{JobId, Time};
 use flurm_model::shape::allocation::cpus_least;
 use flurm_model::{Cluster, Event, Job, Limit, NodeName};
 
-use super::build::{ENDING, Rooms, add_leaves, job_views, node_view, schedulable};
+use super::build::{CopiedNodes, ENDING, add_leaves, job_views, node_view, schedulable};
 use crate::pass::starts::Scratch;
 use crate::{Licenses, NodeView, Snapshot};
 
@@ -93,7 +93,7 @@ impl IncrementalSnapshot {
         for at in std::mem::take(&mut self.changed_nodes) {
             let old = &mut self.snapshot.nodes[at];
             let Some(node) = cluster.node(&old.name) else { continue };
-            let mut view = node_view(cluster, node, Rooms::All);
+            let mut view = node_view(cluster, node, CopiedNodes::All);
             view.way_up = Arc::clone(&old.way_up);
             if let Some(fabrics) = old.room.as_ref().and_then(|room| room.fabrics.clone())
                 && let Some(room) = &mut view.room

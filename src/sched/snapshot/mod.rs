@@ -81,11 +81,11 @@ impl Snapshot {
         submit: Option<Time>,
     ) -> Vec<Demand> {
         let mut demands = Demand::of(spec, conf, self.select, self.rules());
-        let asks = spec.requests.switches.is_some();
+        let requests_switches = spec.requests.switches.is_some();
         let wait = submit.and_then(|submit| self.near.wait_of(spec, submit));
         let most = wait.filter(|(_, until)| self.now < *until).map(|(count, _)| count);
         let near = self.fabrics().and_then(|fabrics| Near::of(&fabrics, spec, &conf.name));
-        let near = near.filter(|near| near.is_strict() || asks || !self.near.optional);
+        let near = near.filter(|near| near.is_strict() || requests_switches || !self.near.optional);
         for (demand, near) in demands.iter_mut().zip(near.iter().cycle()) {
             demand.follow(near.clone());
             demand.switches_max = most.filter(|_| demand.near.is_some() && !near.is_strict());

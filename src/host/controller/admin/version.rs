@@ -6,8 +6,8 @@ use flurm_model::{ClusterAct, Command, NewEpoch};
 use flurm_rt::{Clock, Env};
 
 use super::error::AdminError;
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::state::{Controller, ProposeFailure};
-use crate::controller::survey::{self, Answer, Question};
 
 async fn propose<E: Env>(
     controller: &Controller<E>,
@@ -50,7 +50,7 @@ pub(super) async fn finalize<E: Env>(
         members.extend(cluster.settings().controllers.iter().filter(|it| !it.left).map(|it| it.id));
     }
     let members: Vec<u64> = members.into_iter().collect();
-    let answers = survey::ask_each(controller, &members, &Question::VersionMax).await;
+    let answers = peer_query::query_each(controller, &members, &PeerQuery::VersionMax).await;
     for (id, answer) in members.iter().zip(answers) {
         let name = controller.name_of(*id);
         match answer {

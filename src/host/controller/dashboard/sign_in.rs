@@ -16,8 +16,8 @@ use sha2::{Digest, Sha256};
 use crate::admin::user::SignInLink;
 use crate::auth::Verified;
 use crate::controller::http::{refusal, unauthorized};
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::state::Controller;
-use crate::controller::survey::{self, Answer, Question};
 use crate::http::{Request, Response};
 
 const LINK_LIFESPAN: Span = Span::secs(120);
@@ -89,8 +89,8 @@ pub(super) async fn redeem<E: Env>(controller: &Controller<E>, request: &Request
         let (issuer, rest) = request.token()?.split_once('-')?;
         let (uid, secret) = rest.split_once('-')?;
         let (issuer, uid) = (issuer.parse().ok()?, uid.parse().ok()?);
-        let question = Question::RedeemLink(uid, Sha256::digest(secret).into());
-        survey::ask(controller, issuer, &question)
+        let query = PeerQuery::RedeemLink(uid, Sha256::digest(secret).into());
+        peer_query::query_one(controller, issuer, &query)
             .await
             .filter(|it| *it == Answer::Redeemed(true))?;
         let user = controller.setup().users().user_by_id(uid).await.ok()??;

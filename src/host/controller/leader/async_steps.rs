@@ -38,12 +38,12 @@ const QUEUE_INTERVAL: Span = Span::secs(5);
 
 /// Runs at most one task for a job, and takes the jobs in turn.
 #[derive(Default)]
-struct Turns {
+struct RoundRobin {
     active: Arc<Mutex<BTreeSet<JobId>>>,
     next: u32,
 }
 
-impl Turns {
+impl RoundRobin {
     /// `first_from` finds the first job with work, from a job ID on.
     fn poll<E: Env, F: Future<Output = Result<(), OrderError>> + Send + 'static>(
         &mut self,
@@ -76,8 +76,8 @@ impl Turns {
 /// The work for asynchronous steps during one term.
 #[derive(Default)]
 pub(super) struct AsyncSteps {
-    launches: Turns,
-    notices: Turns,
+    launches: RoundRobin,
+    notices: RoundRobin,
     /// The monotonic time of the next look at the queued steps.
     queues_due: Span,
 }

@@ -137,13 +137,13 @@ impl Deliveries {
 
     fn room(&self, is_silent: bool, now: Span, pool: usize) -> usize {
         let max = ORDERS_MAX.get().min(pool.div_ceil(2));
-        let alike = || self.in_flight.values().filter(|flight| flight.is_silent == is_silent);
+        let same_class = || self.in_flight.values().filter(|flight| flight.is_silent == is_silent);
         if is_silent {
-            return max.saturating_sub(alike().count());
+            return max.saturating_sub(same_class().count());
         }
-        let recent = alike().filter(|flight| now < flight.since + SLOW_AFTER).count();
+        let recent = same_class().filter(|flight| now < flight.since + SLOW_AFTER).count();
         let with_slow = (max * SLOW_PER_SLOT).min(pool.saturating_mul(2));
-        max.saturating_sub(recent).min(with_slow.saturating_sub(alike().count()))
+        max.saturating_sub(recent).min(with_slow.saturating_sub(same_class().count()))
     }
 }
 

@@ -11,9 +11,9 @@ use flurm_wire::Message;
 use futures_util::future::join_all;
 
 use super::error::LeaderError;
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::scan::scan;
 use crate::controller::state::Controller;
-use crate::controller::survey::{self, Answer, Question};
 use crate::lookup::is_literal;
 
 /// Interval between checks.
@@ -64,7 +64,7 @@ pub(crate) async fn check<E: Env>(
 /// Returns those of the controllers `ids` that can send requests to nodes.
 pub(crate) async fn select<E: Env>(controller: &Controller<E>, ids: Vec<u64>) -> Vec<u64> {
     let hosts = scan(controller, Cluster::nodes_count, sample).await.unwrap_or_default();
-    let answers = survey::ask_each(controller, &ids, &Question::Fitness(hosts)).await;
+    let answers = peer_query::query_each(controller, &ids, &PeerQuery::Fitness(hosts)).await;
     let fit = ids.into_iter().zip(answers).filter(|(_, it)| *it == Some(Answer::Fitness(true)));
     fit.map(|(id, _)| id).collect()
 }
@@ -72,8 +72,8 @@ pub(crate) async fn select<E: Env>(controller: &Controller<E>, ids: Vec<u64>) ->
 async fn hand_over<E: Env>(controller: &Controller<E>, term: u64, hosts: Vec<String>) {
     let status = controller.raft().status();
     let others: Vec<u64> = status.voters.into_iter().filter(|id| *id != status.id).collect();
-    let question = Question::Fitness(hosts.clone());
-    let answers = survey::ask_each(controller, &others, &question).await;
+    let query = PeerQuery::Fitness(hosts.clone());
+    let answers = peer_query::query_each(controller, &others, &query).await;
     let fit = answers.iter().position(|answer| *answer == Some(Answer::Fitness(true)));
     let Some(successor) = fit.map(|at| others[at]) else { return };
     // A shared service may have come back for everybody meanwhile.

@@ -16,7 +16,7 @@ use flurm_wire::messages::JobNotify;
 use super::mail;
 use crate::admin::node::NodeQuery;
 use crate::controller::fan_out::fan_out;
-use crate::controller::own_job::ask_node;
+use crate::controller::own_job::query_node;
 use crate::controller::rpc::allocations::{notify_batch_host, notify_client};
 use crate::controller::scan::scan;
 use crate::controller::state::Controller;
@@ -75,7 +75,7 @@ async fn review<E: Env>(
         let controller = controller.clone();
         async move {
             let report: NodeReport =
-                ask_node(&controller, &node, NodeQuery::IdleGpus, NODE_WAIT).await.ok()?;
+                query_node(&controller, &node, NodeQuery::IdleGpus, NODE_WAIT).await.ok()?;
             Some((node, report))
         }
     };

@@ -21,23 +21,23 @@ use crate::net::rpc::RpcError;
 use crate::task::detach;
 
 /// Maximum number of concurrent inquiries. Each uses up to four connections.
-const INQUIRIES_MAX: usize = 256;
+const CHECKS_MAX: usize = 256;
 /// The longest that an inquiry waits for the end of a revoked lease, before it leaves that to the next.
 const WAIT_MAX: Span = Span::secs(15);
 
 /// The holders into which an inquiry is in progress.
 #[derive(Default)]
-pub(crate) struct Inquiries(Mutex<BTreeSet<LeaseHolder>>);
+pub(crate) struct LeaseChecks(Mutex<BTreeSet<LeaseHolder>>);
 
-struct Inquiry<'a, E: Env> {
+struct LeaseCheck<'a, E: Env> {
     controller: &'a Controller<E>,
     holder: &'a LeaseHolder,
     terms: LeaseTerms,
 }
 
-impl<E: Env> Drop for Inquiry<'_, E> {
+impl<E: Env> Drop for LeaseCheck<'_, E> {
     fn drop(&mut self) {
-        self.controller.local().inquiries.0.lock().remove(self.holder);
+        self.controller.local().lease_checks.0.lock().remove(self.holder);
     }
 }
 
@@ -54,10 +54,10 @@ pub(crate) async fn on_report<E: Env>(
     if report == LeaseReport::Lost {
         return act(controller, ClusterAct::LeaseLost(holder.clone())).await.is_ok();
     }
-    if let Some(inquiry) = Inquiry::begin(controller, holder)
-        && let Err(error) = inquiry.run().await
+    if let Some(check) = LeaseCheck::begin(controller, holder)
+        && let Err(error) = check.run().await
     {
-        tracing::debug!(target: NODE_PING, "could not settle the lease of {}: {error}", holder.node);
+        tracing::debug!(target: NODE_PING, "could not check the lease of {}: {error}", holder.node);
     }
     is_settled()
 }
@@ -66,8 +66,8 @@ pub(crate) async fn on_report<E: Env>(
 pub(super) fn fence_lost<E: Env>(controller: &Controller<E>, holder: LeaseHolder) {
     let controller = controller.clone();
     detach::<E>(async move {
-        if let Some(inquiry) = Inquiry::begin(&controller, &holder)
-            && let Err(error) = inquiry.fence().await
+        if let Some(check) = LeaseCheck::begin(&controller, &holder)
+            && let Err(error) = check.fence().await
         {
             tracing::debug!(target: NODE_PING, "could not fence {}: {error}", holder.node);
         }
@@ -104,12 +104,12 @@ async fn act<E: Env>(controller: &Controller<E>, act: ClusterAct) -> Result<(), 
     commit(controller, &Command::OfCluster { at: controller.env().clock().wall(), act }).await
 }
 
-impl<'a, E: Env> Inquiry<'a, E> {
+impl<'a, E: Env> LeaseCheck<'a, E> {
     fn begin(controller: &'a Controller<E>, holder: &'a LeaseHolder) -> Option<Self> {
         let cluster = controller.cluster();
         let terms = cluster.lease_terms(cluster.open_lease(holder)?.0, &holder.node)?;
-        let most = INQUIRIES_MAX.min(controller.env().net().connections_max().div_ceil(16));
-        let mut running = controller.local().inquiries.0.lock();
+        let most = CHECKS_MAX.min(controller.env().net().connections_max().div_ceil(16));
+        let mut running = controller.local().lease_checks.0.lock();
         (running.len() < most && running.insert(holder.clone())).then(|| Self {
             controller,
             holder,
@@ -173,7 +173,7 @@ impl<'a, E: Env> Inquiry<'a, E> {
         while clock.monotonic() < over {
             E::Rt::sleep((over - clock.monotonic()).duration()).await;
         }
-        tracing::info!(target: NODE_PING, job = self.holder.job.0, "the lease of {} is over", self.holder.node);
+        tracing::info!(target: NODE_PING, job = self.holder.job.0, "the lease of {} has expired", self.holder.node);
         act(self.controller, ClusterAct::LeaseFenced(self.holder.clone())).await
     }
 

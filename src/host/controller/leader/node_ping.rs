@@ -103,7 +103,7 @@ impl<E: Env> Pinger<E> {
         let (controller, term) = (&self.controller, self.term);
         if lane == Lane::Responsive && planted::is("host_takes_nodes_of_a_new_leader_for_silent") {
             *controller.health().lock() = NodeLiveness::new(term, Span(0));
-            self.planted_verdicts().await;
+            self.planted_timeouts().await;
             *controller.health().lock() = NodeLiveness::new(term, clock_now(controller));
         }
         let in_batches = planted::is("host_pings_in_batches");
@@ -125,7 +125,7 @@ impl<E: Env> Pinger<E> {
             }
             let by_last_reply = in_batches || planted::is("host_judges_silence_by_the_wall_clock");
             if lane == Lane::Responsive && by_last_reply {
-                self.planted_verdicts().await;
+                self.planted_timeouts().await;
             }
             rounds += 1;
             self.pause(lane).await;
@@ -186,7 +186,7 @@ impl<E: Env> Pinger<E> {
             Ok(_) => None,
             Err(error) => {
                 tracing::debug!(target: NODE_PING, "could not ping {node}: {error}");
-                self.verdict(&node, &error, began)
+                self.timeout_command(&node, &error, began)
             }
         };
         let Some(command) = command.filter(|_| self.leads()) else { return };
@@ -227,7 +227,7 @@ impl<E: Env> Pinger<E> {
 
     /// Records a failed ping that started at `began`. Returns the command that marks the node
     /// `NOT_RESPONDING` or `DOWN` if it has timed out.
-    fn verdict(&self, name: &NodeName, error: &OrderError, began: Span) -> Option<Command> {
+    fn timeout_command(&self, name: &NodeName, error: &OrderError, began: Span) -> Option<Command> {
         let counts = match error {
             OrderError::Unresolved(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 self.resolver_works()
@@ -251,21 +251,21 @@ impl<E: Env> Pinger<E> {
         }
         liveness.tick(now);
         liveness.unanswered(began, now, name);
-        let verdict = liveness.verdict(replica.cluster().node(name)?, now, timeout, at);
-        flurm_base::sometimes!(verdict.is_some(), "a node was judged for its silence");
-        verdict
+        let timeout_command = liveness.verdict(replica.cluster().node(name)?, now, timeout, at);
+        flurm_base::sometimes!(timeout_command.is_some(), "a node was judged for its silence");
+        timeout_command
     }
 
     /// Planted bugs: judges all nodes by the time since their last reply.
-    async fn planted_verdicts(&self) {
+    async fn planted_timeouts(&self) {
         let controller = &self.controller;
         let (now, at) = (clock_now(controller), controller.env().clock().wall());
         let timeout = controller.setup().slurmd_timeout();
-        let verdicts = {
+        let timeouts = {
             let replica = controller.locked();
             controller.health().lock().judge(replica.cluster(), now, timeout, at)
         };
-        for command in verdicts {
+        for command in timeouts {
             if !self.leads() || controller.propose(&command).await.is_err() {
                 return;
             }

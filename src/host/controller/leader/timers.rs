@@ -31,7 +31,7 @@ pub(super) struct Timers {
     peers: PeerLiveness,
     pace: Pace,
     /// Whether the last poll had to leave out the scan.
-    owes_scan: bool,
+    is_scan_due: bool,
     /// The earliest time that the last scan found for a later transition.
     scanned_next: Option<Time>,
     review_due: Span,
@@ -46,7 +46,7 @@ impl Timers {
             began,
             peers: PeerLiveness::default(),
             pace: Pace::default(),
-            owes_scan: false,
+            is_scan_due: false,
             scanned_next: None,
             review_due: Span(0),
             purge_due: Span(0),
@@ -63,8 +63,8 @@ impl Timers {
         let due = due_by_index(controller.locked().cluster(), clock.wall(), self.began);
         propose_all(controller, self.term, due).await?;
         self.report_controllers(controller).await?;
-        self.owes_scan = self.pace.wait(clock.monotonic()) > Span(0);
-        if !self.owes_scan {
+        self.is_scan_due = self.pace.wait(clock.monotonic()) > Span(0);
+        if !self.is_scan_due {
             let now = clock.wall();
             let read = move |cluster: &Cluster| due_by_scan(cluster, now);
             let found = self.pace.scan(controller, Cluster::timer_sources, read).await;
@@ -89,9 +89,9 @@ impl Timers {
             cluster.mark_next(),
             cluster.step_limit_next(),
             cluster.begin_next(wall),
-            self.scanned_next.filter(|_| !self.owes_scan),
+            self.scanned_next.filter(|_| !self.is_scan_due),
         ];
-        let scan = self.owes_scan.then(|| self.pace.wait(now));
+        let scan = self.is_scan_due.then(|| self.pace.wait(now));
         let purge = self.has_finished_jobs.then(|| self.purge_due - now);
         times.into_iter().flatten().map(|at| at.since(wall)).chain(scan).chain(purge).min()
     }

@@ -68,7 +68,7 @@ async fn find<E: Env>(
 }
 
 /// Sends a query to a node daemon.
-pub(crate) async fn ask_node<E: Env, T: DeserializeOwned>(
+pub(crate) async fn query_node<E: Env, T: DeserializeOwned>(
     controller: &Controller<E>,
     node: &NodeName,
     query: NodeQuery,

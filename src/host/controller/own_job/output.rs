@@ -7,7 +7,7 @@ use flurm_ctld::inspect::{ErrorKind, QueryError};
 use flurm_ctld::own_job::OwnJob;
 use flurm_rt::Env;
 
-use super::{ask_node, with_job};
+use super::{query_node, with_job};
 use crate::admin::node::{FileChunk, FileQuery, NodeQuery, READ_MAX};
 use crate::admin::user::{Output, OutputQuery};
 use crate::controller::state::Controller;
@@ -83,7 +83,7 @@ async fn read<E: Env>(
         path: path.clone(),
         position: (cursor.is_some() || !query.is_tail).then_some(position),
     };
-    let reply = ask_node(controller, &files.node, NodeQuery::Output(request), NODE_WAIT).await;
+    let reply = query_node(controller, &files.node, NodeQuery::Output(request), NODE_WAIT).await;
     let place = format!("{} on {}", path.join(&files.node), files.node);
     let chunk: Result<Option<FileChunk>, QueryError> = match reply {
         // The node of a requeued job may be the reason for the requeue.

@@ -11,7 +11,7 @@ use flurm_rt::{Clock, Env};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use super::{ask_node, with_job};
+use super::{query_node, with_job};
 use crate::admin::node::NodeQuery;
 use crate::controller::state::Controller;
 
@@ -35,7 +35,7 @@ async fn series<E: Env>(
     share: &NodeShare,
 ) -> Option<Series> {
     let series: Option<Series> =
-        ask_node(controller, &share.node, NodeQuery::Usage(job.id), NODE_WAIT).await.ok()?;
+        query_node(controller, &share.node, NodeQuery::Usage(job.id), NODE_WAIT).await.ok()?;
     // The node may have an earlier attempt, or an earlier job with this ID.
     let series = series.filter(|series| match job.attempt {
         Some(attempt) => series.subject().1 == attempt,

@@ -58,14 +58,14 @@ pub(crate) struct StampedLog<E: Env> {
     build: u64,
     /// Held while a command is proposed again. Those go one at a time and new ones wait, so that a
     /// series of panics cannot starve them. Each holds a reference.
-    turn: Arc<Mutex<()>>,
+    lock: Arc<Mutex<()>>,
 }
 
 impl<E: Env> StampedLog<E> {
     pub(crate) fn new(log: Arc<dyn OrderedLog<E>>, replica: &RwLock<Replica>) -> Self {
         let replica = replica.read().unwrap_or_else(PoisonError::into_inner);
         let view = View { position: replica.containment.published.clone(), led: AtomicU64::new(0) };
-        Self { log, view: Arc::new(view), build: replica.containment.build, turn: Arc::default() }
+        Self { log, view: Arc::new(view), build: replica.containment.build, lock: Arc::default() }
     }
 
     /// Waits for a position that satisfies `wanted`; `None` if this replica stops leading first.
@@ -124,15 +124,15 @@ impl<E: Env> StampedLog<E> {
             return propose(&*self.log, command).await;
         }
         let term = self.leading().ok_or(ProposeError::NotLeader { leader: None })?;
-        if Arc::strong_count(&self.turn) > 1 {
-            drop(self.turn.lock().await);
+        if Arc::strong_count(&self.lock) > 1 {
+            drop(self.lock.lock().await);
         }
         if let Some(reply) = self.attempt(term, &command, propose).await? {
             return Ok(reply);
         }
         flurm_base::sometimes!("a command behind a panic was proposed again");
-        let turn = Arc::clone(&self.turn);
-        let _turn = turn.lock().await;
+        let lock = Arc::clone(&self.lock);
+        let _guard = lock.lock().await;
         loop {
             if let Some(reply) = self.attempt(term, &command, OrderedLog::propose).await? {
                 return Ok(reply);

@@ -64,7 +64,7 @@ impl Copies {
     }
 }
 
-async fn ask<E: Env>(
+async fn call<E: Env>(
     controller: &Controller<E>,
     peer: u64,
     request: Request,
@@ -75,7 +75,7 @@ async fn ask<E: Env>(
 
 /// Asks a peer for its position.
 pub(super) async fn report<E: Env>(controller: &Controller<E>, peer: u64) -> Option<Report> {
-    let response = ask(controller, peer, Request::Report, REPORT_WAIT).await?;
+    let response = call(controller, peer, Request::Report, REPORT_WAIT).await?;
     if let Response::Report(report) = response { Some(report) } else { None }
 }
 
@@ -84,12 +84,13 @@ pub(super) async fn copy<E: Env>(
     controller: &Controller<E>,
     leader: u64,
 ) -> Option<(u64, Cluster)> {
-    let Response::Begun(mut id) = ask(controller, leader, Request::Begin, CHUNK_WAIT).await? else {
+    let Response::Begun(mut id) = call(controller, leader, Request::Begin, CHUNK_WAIT).await?
+    else {
         return None;
     };
     let mut decoder = Box::new(SnapshotDecoder::replacing(controller.locked().cluster()));
     let decoded = loop {
-        let bytes = match ask(controller, leader, Request::Chunk(id), CHUNK_WAIT).await? {
+        let bytes = match call(controller, leader, Request::Chunk(id), CHUNK_WAIT).await? {
             Response::Chunk(bytes) => bytes,
             Response::End => break E::Rt::spawn_blocking(move || decoder.finish()).await.ok()?,
             Response::Report(_) | Response::Begun(_) => return None,

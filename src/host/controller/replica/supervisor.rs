@@ -109,7 +109,7 @@ impl<E: Env> Supervisor<E> {
         // This process has been the only leader since an entry of its own term, and did not act on it.
         let decision = match stall.term == term && position.confirmed < stall.index {
             true => Decision::Discard,
-            false => decide(stall, position.confirmed, &self.survey(status).await),
+            false => decide(stall, position.confirmed, &self.collect_reports(status).await),
         };
         match decision {
             Decision::Discard => {
@@ -131,7 +131,7 @@ impl<E: Env> Supervisor<E> {
         true
     }
 
-    async fn survey(&self, status: &Status) -> Vec<(u64, Report)> {
+    async fn collect_reports(&self, status: &Status) -> Vec<(u64, Report)> {
         let others: Vec<u64> =
             status.voters.iter().copied().filter(|id| *id != status.id).collect();
         let requested: Vec<_> =

@@ -32,7 +32,7 @@ pub(super) struct LeaderView {
     pub(super) estimates: Arc<StartEstimates>,
     pub(super) files: Arc<Files>,
     /// The bytes of job data for which the disks have room.
-    pub(super) disk_room: Option<u64>,
+    pub(super) disk_space: Option<u64>,
 }
 
 impl LeaderView {
@@ -42,7 +42,7 @@ impl LeaderView {
             now: controller.env().clock().wall(),
             estimates: controller.estimates(),
             files: controller.setup().files(),
-            disk_room: *controller.local().disk_room.lock(),
+            disk_space: *controller.local().disk_space.lock(),
         }
     }
 }
@@ -57,7 +57,7 @@ pub(crate) struct Inputs {
     /// The leader's start estimates.
     pub(crate) estimates: Arc<StartEstimates>,
     pub(crate) files: Arc<Files>,
-    disk_room: Option<u64>,
+    disk_space: Option<u64>,
     key: Option<RequestKey>,
     user: Option<(String, Vec<u32>)>,
     peer: String,
@@ -70,7 +70,7 @@ impl Inputs {
         sender: &Forwarded,
         release: Release,
         Resolved { group_names, named_groups }: Resolved,
-        LeaderView { now, estimates, files, disk_room }: LeaderView,
+        LeaderView { now, estimates, files, disk_space }: LeaderView,
     ) -> Self {
         Self {
             identity: sender.identity(),
@@ -78,7 +78,7 @@ impl Inputs {
             now,
             estimates,
             files,
-            disk_room,
+            disk_space,
             key: sender.key(),
             user: sender.user.clone(),
             peer: sender.peer.clone(),
@@ -123,7 +123,7 @@ impl Inputs {
         let request = self.request(report.as_ref().unwrap_or(message));
         let action = flurm_ctld::decide(&request, cluster, now);
         flurm_ctld::with_pack_nodes(
-            flurm_ctld::within_disk_room(action, cluster, self.disk_room),
+            flurm_ctld::within_disk_space(action, cluster, self.disk_space),
             conf,
         )
     }

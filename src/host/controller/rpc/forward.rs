@@ -13,7 +13,7 @@ use crate::controller::peers::{Forwarded, ForwardedAnswer};
 use crate::controller::rpc::reply::code;
 use crate::controller::rpc::{admission, dispatch, read};
 use crate::controller::state::Controller;
-use crate::controller::{accounting, admin, federation, replica, survey};
+use crate::controller::{accounting, admin, federation, peer_query, replica};
 use crate::log_target::CONTROLLER_RPC;
 
 /// Timeout before a forwarded request is retried, since the leader may be partitioned. The retry
@@ -22,7 +22,7 @@ pub(super) static FORWARD_MAX: Knob<Span> =
     Knob::new("host.session.forward_max", Span::secs(3), Span::millis(500), Span::secs(8));
 
 /// Has the leader, which may be this controller, answer once. Returns `None` if there is no leader or no reply.
-pub(crate) async fn ask_leader<E: Env>(
+pub(crate) async fn call_leader<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
     wait: Span,
@@ -87,7 +87,7 @@ async fn serve<E: Env>(
 ) -> ForwardedAnswer {
     let body = &request.body;
     match request.release {
-        survey::RELEASE => survey::serve(controller, body).await,
+        peer_query::RELEASE => peer_query::serve(controller, body).await,
         accounting::PEER_RELEASE => accounting::serve_peer(controller, peer, body).await,
         replica::peer::RELEASE => Box::pin(replica::peer::serve(controller, peer, body)).await,
         admin::RELEASE => Box::pin(admin::serve_peer(controller, request)).await,

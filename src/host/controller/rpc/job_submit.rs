@@ -52,13 +52,13 @@ pub(crate) async fn run_plugins<'a, E: Env>(
             desc,
             offset: is_het.then_some(offset),
             peer: &request.peer,
-            said: Vec::new(),
+            messages: Vec::new(),
             privileged: PrivilegedFields::default(),
         };
         let outcome = apply(controller, &plugins, &context, &mut job).await;
         let prefix = if is_batch_het { format!("{offset}: ") } else { String::new() };
-        let said = job.said.iter().flat_map(|text| text.split('\n'));
-        lines.extend(said.map(|line| format!("{prefix}{line}")));
+        let messages = job.messages.iter().flat_map(|text| text.split('\n'));
+        lines.extend(messages.map(|line| format!("{prefix}{line}")));
         filtered.privileged.push(job.privileged);
         if let Err(refused) = outcome {
             let entry = job.desc.crontab_entry.as_ref();
@@ -85,7 +85,7 @@ struct Job<'a> {
     /// The client's IP address; empty for a Unix socket.
     peer: &'a str,
     /// Messages for the user.
-    said: Vec<String>,
+    messages: Vec<String>,
     privileged: PrivilegedFields,
 }
 
@@ -149,7 +149,7 @@ async fn apply_script<E: Env>(
         tracing::error!("job_submit/lua: {text}");
         Refused::because(Errno::SLURM_ERROR.0, format!("job_submit/lua: {text}"))
     })?;
-    job.said.extend(result.said.clone());
+    job.messages.extend(result.said.clone());
     flurm_ctld::apply_script_result(job.desc, &result)?;
     job.privileged.take(job.desc, &result, context.changes);
     if let Some(label) = job.privileged.selinux_context() {

@@ -29,16 +29,16 @@ const REPLY_WAIT: Duration = Duration::from_millis(1_500);
 pub(crate) struct Cancellations(Arc<Mutex<BTreeSet<u32>>>);
 
 /// A user's entry in [`Cancellations`], until it is dropped.
-struct Turn(Cancellations, u32);
+struct Permit(Cancellations, u32);
 
 impl Cancellations {
-    fn begin(&self, uid: u32) -> Option<Turn> {
+    fn begin(&self, uid: u32) -> Option<Permit> {
         let is_first = self.0.lock().insert(uid);
-        is_first.then(|| Turn(self.clone(), uid))
+        is_first.then(|| Permit(self.clone(), uid))
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.0.0.lock().remove(&self.1);
     }
@@ -60,9 +60,9 @@ pub(super) async fn answer<E: Env>(
     };
     // It needs no receipt: a repetition selects only the jobs that are left.
     let controller = attempt.controller().clone();
-    let turn = controller.local().cancellations.begin(uid).ok_or(ProposeFailure::Busy)?;
+    let permit = controller.local().cancellations.begin(uid).ok_or(ProposeFailure::Busy)?;
     let task = E::Rt::spawn(async move {
-        let _turn = turn;
+        let _permit = permit;
         propose_all(&controller, term, commands).await
     });
     let done = E::Rt::timeout(REPLY_WAIT, Box::pin(task)).await;
@@ -156,10 +156,10 @@ mod tests {
     #[test]
     fn a_user_has_one_cancellation_at_a_time() {
         let all = Cancellations::default();
-        let turn = all.begin(1);
-        assert!(turn.is_some() && all.begin(1).is_none() && all.begin(1).is_none());
+        let permit = all.begin(1);
+        assert!(permit.is_some() && all.begin(1).is_none() && all.begin(1).is_none());
         assert!(all.begin(2).is_some());
-        drop(turn);
+        drop(permit);
         assert!(all.begin(1).is_some());
     }
 }

@@ -16,7 +16,7 @@ use flurm_wire::{AuthBlock, Errno, Header, Message, Release, frame};
 use super::error::HandlerError;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::Kind;
-use crate::controller::rpc::read::listing::Turn;
+use crate::controller::rpc::read::listing::Permit;
 use crate::controller::state::Controller;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::write_frame;
@@ -45,7 +45,7 @@ enum Body {
     /// Sent in chunks; the turn ends after the last.
     Streamed {
         listing: Arc<Listing>,
-        _turn: Option<Turn>,
+        _permit: Option<Permit>,
     },
 }
 
@@ -69,11 +69,11 @@ impl Response {
         }
     }
 
-    pub(super) fn listing(listing: Listing, turn: Option<Turn>) -> Self {
+    pub(super) fn listing(listing: Listing, permit: Option<Permit>) -> Self {
         let msg_type = listing.msg_type();
         let body = match listing.is_short() {
             true => Body::Whole(listing.to_bytes()),
-            false => Body::Streamed { listing: Arc::new(listing), _turn: turn },
+            false => Body::Streamed { listing: Arc::new(listing), _permit: permit },
         };
         Self { msg_type, body }
     }

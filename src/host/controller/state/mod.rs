@@ -25,7 +25,7 @@ use crate::controller::accounting::Accounting;
 use crate::controller::digest::Digests;
 use crate::controller::federation::Contacts;
 use crate::controller::inspect::Gate;
-use crate::controller::leader::leases::Inquiries;
+use crate::controller::leader::leases::LeaseChecks;
 use crate::controller::metrics::ControllerMetrics;
 use crate::controller::once::InFlight;
 use crate::controller::replica::backoff::Backoff;
@@ -89,7 +89,7 @@ struct Inner<E: Env> {
 pub(crate) struct Local {
     health: Mutex<NodeLiveness>,
     /// The leases into which the leader is looking.
-    pub(crate) inquiries: Inquiries,
+    pub(crate) lease_checks: LeaseChecks,
     /// The sruns whose steps this replica refused for lack of free resources.
     pub(crate) waiters: Waiters,
     /// The cancellations that continue in the background.
@@ -124,7 +124,7 @@ pub(crate) struct Local {
     /// Held during a transfer of leadership.
     pub(crate) handover_lock: futures_util::lock::Mutex<()>,
     /// The bytes of job data for which the disks have room, if that is known.
-    pub(crate) disk_room: Mutex<Option<u64>>,
+    pub(crate) disk_space: Mutex<Option<u64>>,
     pub(crate) digests: Digests,
     pub(crate) panic_backoff: Backoff,
     pub(crate) state_copies: Copies,

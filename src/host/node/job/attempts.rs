@@ -176,8 +176,8 @@ impl<E: Env> Attempt<E> {
         let (daemon, dir) = (&self.daemon, self.dir());
         let mut parts = Vec::new();
         let forgets = flurm_base::planted::is("host_loses_orders_with_the_power");
-        let came = daemon.ledger().has_script(self.job, self.id) && !forgets;
-        if came || has(daemon, &dir.launch()).await {
+        let has_arrived = daemon.ledger().has_script(self.job, self.id) && !forgets;
+        if has_arrived || has(daemon, &dir.launch()).await {
             parts.push(self.script());
         }
         if flurm_base::planted::is("host_leaves_steps_behind") {
@@ -696,7 +696,7 @@ async fn empty<E: Env>(
     let clock = daemon.env().clock();
     let timeout = daemon.setup().conf().times.unkillable_step_timeout;
     let began = clock.monotonic();
-    let mut complained = false;
+    let mut is_logged = false;
     loop {
         if let Some(container) = container(daemon, job, name).await
             && (matches!(container.kill().await, Ok(false)) || planted_once())
@@ -704,12 +704,12 @@ async fn empty<E: Env>(
         {
             return container;
         }
-        if !complained && clock.monotonic() - began > timeout {
-            complained = true;
+        if !is_logged && clock.monotonic() - began > timeout {
+            is_logged = true;
             tracing::error!(target: ATTEMPT, job = job.0, "processes in {name} cannot be killed");
             detach::<E>(unkillable::drain_node(attempt.clone(), step));
         }
-        E::Rt::sleep(if complained { KILL_PAUSE.get() * 5 } else { KILL_PAUSE.get() / 10 }).await;
+        E::Rt::sleep(if is_logged { KILL_PAUSE.get() * 5 } else { KILL_PAUSE.get() / 10 }).await;
     }
 }
 

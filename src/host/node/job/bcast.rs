@@ -160,8 +160,9 @@ fn path<E: Env>(daemon: &NodeDaemon<E>, block: &FileBcast, body: &SbcastBody) ->
     // Clients before 24.05 do not name the executable.
     let named = block.exe_fname.as_deref().map(|program| file_in(program, step, node));
     let broadcasts = daemon.broadcasts();
-    let is_meant = |program: &&Program| named.as_ref().is_none_or(|named| program.path == *named);
-    let program = broadcasts.programs(step).filter(is_meant).last()?;
+    let is_selected =
+        |program: &&Program| named.as_ref().is_none_or(|named| program.path == *named);
+    let program = broadcasts.programs(step).filter(is_selected).last()?;
     Some(format!("{}/{name}", program.libraries()))
 }
 

@@ -103,11 +103,11 @@ impl<E: Env> Broadcasts<E> {
     /// Aborts the transfers of an attempt that has ended, without waiting for their writers to exit.
     pub(crate) fn abort(&mut self, job: JobId, attempt: AttemptId) {
         // A credential before 25.11 names no attempt, which reads as 0.
-        let goes_on = |verified: &Verified| {
+        let continues = |verified: &Verified| {
             let step = verified.body.step();
             step.job_id != job.0 || attempt.0 < step.sluid
         };
-        self.transfers.retain(|_, transfer| goes_on(&transfer.verified));
-        self.programs.retain(|program| goes_on(&program.verified));
+        self.transfers.retain(|_, transfer| continues(&transfer.verified));
+        self.programs.retain(|program| continues(&program.verified));
     }
 }

@@ -21,7 +21,7 @@ const VERSION_AFTER_0_3_0: u8 = 27;
 /// How long a launch waits for the cluster version.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// Least time between two requests for it.
-const ASK_PAUSE: Span = Span::secs(10);
+const REQUEST_INTERVAL: Span = Span::secs(10);
 
 /// Whether the node may be rolled back to flurmd 0.3.0, which would not find a job in Slurm's paths.
 enum Rollback {
@@ -83,8 +83,11 @@ async fn may_roll_back<E: Env>(daemon: &NodeDaemon<E>, rollback: &mut Rollback) 
     if matches!(*rollback, Rollback::Possible(due) if due <= now) {
         let is_final = slurmctld(daemon).is_some()
             || reaches_version(daemon.setup(), VERSION_AFTER_0_3_0, ANSWER_MAX).await;
-        *rollback =
-            if is_final { Rollback::Impossible } else { Rollback::Possible(now + ASK_PAUSE) };
+        *rollback = if is_final {
+            Rollback::Impossible
+        } else {
+            Rollback::Possible(now + REQUEST_INTERVAL)
+        };
     }
     matches!(rollback, Rollback::Possible(_))
 }

@@ -22,7 +22,7 @@ use crate::node::job::attempts::{self, Attempt};
 use crate::node::job::{namespace, programs};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::failure;
-use crate::spool::report::{Subject, ask_until_answered, report_end, send_until_acknowledged};
+use crate::spool::report::{Subject, call_with_retries, report_end, send_until_acknowledged};
 use crate::task::detach;
 
 const PENDING: &[u8] = b"pending\n";
@@ -280,8 +280,9 @@ pub(crate) async fn report<E: Env>(attempt: &Attempt<E>, errno: Errno) {
 
 /// Asks the controllers to drain this node, unless it is drained for another reason.
 pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &str) {
-    let ask = NodeInfoSingleRequest { node_name: Some(daemon.conf().name.clone()), show_flags: 0 };
-    let reply = ask_until_answered(daemon.setup(), &Message::RequestNodeInfoSingle(ask)).await;
+    let query =
+        NodeInfoSingleRequest { node_name: Some(daemon.conf().name.clone()), show_flags: 0 };
+    let reply = call_with_retries(daemon.setup(), &Message::RequestNodeInfoSingle(query)).await;
     let is_drained = |node: &NodeInfo| node.node_state & node_state::DRAIN != 0;
     if !matches!(&reply, Message::ResponseNodeInfo(all) if all.nodes.iter().any(is_drained)) {
         drain_with_reason(daemon, reason).await;

@@ -42,7 +42,7 @@ pub(crate) async fn spawn<E: Env>(
         stderr: Output::Inherit,
         detached: true,
         handed,
-        nursery: Some(ForkServer { argv, edition: daemon.edition() }),
+        nursery: Some(ForkServer { argv, edition: daemon.generation() }),
         ..Spawn::new(daemon.stepd().clone(), own.into_iter().chain(of_node).collect())
     };
     let started = daemon.env().proc().spawn(spawn).await;

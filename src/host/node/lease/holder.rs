@@ -123,7 +123,7 @@ async fn enforce<E: Env>(daemon: &NodeDaemon<E>, key: Key, terms: &LeaseTerms) {
         return;
     }
     flurm_base::sometimes!("a node lost its lease");
-    tracing::warn!(job = key.0.0, "the lease has run out; killing attempt {}", key.1);
+    tracing::warn!(job = key.0.0, "the lease has expired; killing attempt {}", key.1);
     // A record that was written too late would show step daemons a valid lease.
     let saver = daemon.clone();
     detach::<E>(async move { drop(save(&saver, key).await) });

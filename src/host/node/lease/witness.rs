@@ -12,7 +12,7 @@ use crate::node::state::NodeDaemon;
 
 /// Reports about one holder after which they slow down to one for each duration of the lease.
 const QUICK_REPORTS: u32 = 30;
-const NO_WITNESS: &str = "this node is no witness of that one";
+const NO_WITNESS: &str = "this node is not a witness of that lease holder";
 
 /// Answers a request about a lease of which `witness` is one.
 pub(in crate::node) async fn serve<E: Env>(
@@ -33,7 +33,7 @@ pub(in crate::node) async fn serve<E: Env>(
         LeaseAction::Revoke => {
             if with(daemon, key, |it, _| it.lease.witness.revoke(node)).is_some() {
                 save(daemon, key).await.map_err(|error| error.to_string())?;
-            } else if may_enrol(daemon, key) {
+            } else if may_register(daemon, key) {
                 return Err("the attempt has not been terminated here".to_owned());
             }
             json(age(daemon, key, node).ok_or(NO_WITNESS)?.0)
@@ -54,7 +54,7 @@ async fn grant<E: Env>(daemon: &NodeDaemon<E>, holder: &LeaseHolder) -> Json {
     let key = (holder.job, holder.attempt);
     if flurm_base::planted::is("host_grants_only_with_a_leader") {
         let runs = crate::node::job::steps::is_allocated(&daemon.attempt(key.0, key.1)).await;
-        runs.ok_or("no controller answers")?;
+        runs.ok_or("no controller responds")?;
     }
     json(with(daemon, key, |it, now| it.lease.witness.grant(&holder.node, now)) == Some(true))
 }
@@ -67,7 +67,7 @@ fn age<E: Env>(daemon: &NodeDaemon<E>, key: Key, node: &NodeName) -> Option<Span
 }
 
 /// Whether the ledger would accept a prolog launch that is still on its way.
-fn may_enrol<E: Env>(daemon: &NodeDaemon<E>, (job, attempt): Key) -> bool {
+fn may_register<E: Env>(daemon: &NodeDaemon<E>, (job, attempt): Key) -> bool {
     let newest = daemon.ledger().newest(job);
     newest.is_none_or(|(known, phase)| {
         known < attempt || known == attempt && phase == Phase::Launched

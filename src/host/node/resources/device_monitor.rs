@@ -52,7 +52,7 @@ async fn run<E: Env>(daemon: NodeDaemon<E>) {
         if let Some(fault) = inventory.faults.first() {
             let overrides = daemon.setup().conf().slurmd_parameters.has("config_overrides");
             // Otherwise the controllers have drained the node for its registration.
-            if !look_again(&daemon, &inventory).await && overrides {
+            if !rescan(&daemon, &inventory).await && overrides {
                 prolog::drain_with_reason(daemon.clone(), fault).await;
             }
         } else if let Some(loss) = loss.as_ref().filter(|_| loss == suspected) {
@@ -86,7 +86,7 @@ pub(crate) fn idle_gpus<E: Env>(daemon: &NodeDaemon<E>) -> NodeReport {
 }
 
 /// Registers again if more of the configured devices are present now, and returns whether it has.
-async fn look_again<E: Env>(daemon: &NodeDaemon<E>, before: &Inventory) -> bool {
+async fn rescan<E: Env>(daemon: &NodeDaemon<E>, before: &Inventory) -> bool {
     let has_changed = daemon.reload_gres().await.is_ok() && daemon.inventory().gres != before.gres;
     if has_changed {
         register::register_now(daemon.clone()).await;
@@ -105,7 +105,7 @@ async fn find_loss<E: Env>(daemon: &NodeDaemon<E>, inventory: &Inventory) -> Opt
             let found = detect::gpus(env, detect, root, &program).await;
             found.into_iter().map(|device| device.gpu.file).collect()
         }
-        Err(error) => return Some(format!("the GPU driver does not answer: {error}")),
+        Err(error) => return Some(format!("the GPU driver does not respond: {error}")),
     };
     let mut lost = gres::missing_files(env, &inventory.gres).await;
     let is_lost = |file: &&String| detect != Detect::Off && !answering.contains(file);

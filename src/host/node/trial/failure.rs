@@ -14,7 +14,7 @@ use crate::node::job::attempts::Attempt;
 use crate::node::job::prolog;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
-use crate::spool::report::{ask_until_answered, send_until_acknowledged};
+use crate::spool::report::{call_with_retries, send_until_acknowledged};
 
 /// Requeues the job, or cancels it if that is refused. Unless `errno` is
 /// `ESLURMD_STEP_NOTRUNNING`, also drains this node.
@@ -54,7 +54,7 @@ pub(crate) async fn give_up<E: Env>(attempt: &Attempt<E>, errno: Errno) -> bool 
 
 async fn is_allocated_here<E: Env>(daemon: &NodeDaemon<E>, job: StepId) -> bool {
     let ask = JobAllocInfo { job: JobRef(job), req_cluster: None };
-    let reply = ask_until_answered(daemon.setup(), &Message::RequestJobAllocationInfo(ask)).await;
+    let reply = call_with_retries(daemon.setup(), &Message::RequestJobAllocationInfo(ask)).await;
     let Message::ResponseJobAllocationInfo(granted) = reply else { return false };
     let hosts = Hostlist::parse(granted.node_list.as_deref().unwrap_or_default());
     hosts.is_ok_and(|hosts| hosts.contains(&daemon.conf().name))

@@ -49,8 +49,8 @@ pub(crate) async fn allow<E: Env>(
     let failed = |source| X11Error::File { path: path.to_path_buf(), source };
     env.fs().create_folder(&own, 0o700).await.map_err(failed)?;
     env.fs().put(&path, &record, 0o600).await.map_err(failed)?;
-    for ours in [&path, &own] {
-        env.fs().set_owner(ours, order.uid, order.gid).await.map_err(failed)?;
+    for own_entry in [&path, &own] {
+        env.fs().set_owner(own_entry, order.uid, order.gid).await.map_err(failed)?;
     }
     Ok(path)
 }

@@ -8,7 +8,7 @@
 use flurm_base::{AttemptId, JobId, Span, Time, codec, hex};
 use serde::{Deserialize, Serialize};
 
-use super::Blame;
+use super::Attribution;
 use crate::cluster::apply::Context;
 use crate::{
     Cluster, Job, Node, NodeAllocationState, NodeName, Reply, Start, annotation, extension,
@@ -180,7 +180,7 @@ impl Cluster {
         if self.open_lease(holder).is_none() {
             return Reply::Stale;
         }
-        self.fail_on_node_with(cx, holder.job, &holder.node, Blame::Possible);
+        self.fail_on_node_with(cx, holder.job, &holder.node, Attribution::Possible);
         Reply::Done
     }
 
@@ -191,7 +191,7 @@ impl Cluster {
             return Reply::Stale;
         };
         flurm_base::sometimes!("a job was released by the end of a lease");
-        self.note_node_fault(cx.at, holder.job, &holder.node, Blame::Certain);
+        self.note_node_fault(cx.at, holder.job, &holder.node, Attribution::Certain);
         self.note_orphans(cx, &holder.node, &[(holder.job, holder.attempt)]);
         self.free_share(cx, holder.job, &holder.node);
         Reply::Done

@@ -19,7 +19,7 @@ use crate::{
 
 /// Whether a job failure is attributed to the node on which it occurred.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::job) enum Blame {
+pub(in crate::job) enum Attribution {
     /// The node is at fault.
     Certain,
     /// A node also loses its lease, and with it its script, if its witnesses have failed.
@@ -81,17 +81,23 @@ impl Cluster {
     }
 
     /// Records that a node of an expediting job has failed, or its epilog.
-    pub(super) fn note_node_fault(&mut self, at: Time, id: JobId, node: &NodeName, blame: Blame) {
+    pub(super) fn note_node_fault(
+        &mut self,
+        at: Time,
+        id: JobId,
+        node: &NodeName,
+        fault: Attribution,
+    ) {
         let job = &self.jobs[&id];
         if !job.spec.is_expediting() {
             return;
         }
         let is_first = !has_node_fault(&job.spec);
-        let is_news = match blame {
-            Blame::Certain => job.failed_node.as_ref() != Some(node),
-            Blame::Possible => job.failed_node.is_none(),
+        let is_new = match fault {
+            Attribution::Certain => job.failed_node.as_ref() != Some(node),
+            Attribution::Possible => job.failed_node.is_none(),
         };
-        if is_news && job.is_expediting() && job.lease().is_some() {
+        if is_new && job.is_expediting() && job.lease().is_some() {
             self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
             self.record_failed_node(at, id);
         }

@@ -68,7 +68,7 @@ pub struct JobsAhead {
 pub struct Diagnoser<'a> {
     whole: Snapshot,
     /// `whole` without pending jobs.
-    bare: Snapshot,
+    without_pending: Snapshot,
     ledger: Option<LimitUsage<'a>>,
     occupants: Occupants,
     /// Suggestion trials that remain for all jobs.
@@ -87,10 +87,10 @@ impl Diagnoser<'static> {
 impl<'a> Diagnoser<'a> {
     pub(crate) fn of(mut whole: Snapshot, ledger: Option<LimitUsage<'a>>) -> Self {
         let pending = std::mem::take(&mut whole.pending);
-        let bare = whole.clone();
+        let without_pending = whole.clone();
         whole.pending = pending;
         let trials = Trials::budget(&whole);
-        Self { whole, bare, ledger, occupants: Occupants::new(), trials }
+        Self { whole, without_pending, ledger, occupants: Occupants::new(), trials }
     }
 
     fn view(&self, job: JobId) -> Option<&JobView> {
@@ -98,7 +98,7 @@ impl<'a> Diagnoser<'a> {
     }
 
     fn with(&self, pending: Vec<JobView>) -> Snapshot {
-        Snapshot { pending, ..self.bare.clone() }
+        Snapshot { pending, ..self.without_pending.clone() }
     }
 
     /// Returns what would block the job if no other were pending, partition by partition. A hetjob

@@ -22,7 +22,7 @@ use crate::{Policy, plan_under};
 /// Bound on the obstacle search; exceeds the number a job can have.
 const OBSTACLES_MAX: usize = 24;
 /// Budget of jobs and nodes visited over all suggestion trials.
-const LOOKS_MAX: usize = 100_000;
+const VISITS_MAX: usize = 100_000;
 /// Maximum suggestion trials, regardless of cluster size.
 const TRIALS_MAX: usize = 48;
 /// Maximum number of preceding jobs listed by ID.
@@ -217,7 +217,7 @@ impl Trials<'_> {
     /// The number of trials that the size of the cluster allows.
     fn budget(whole: &Snapshot) -> usize {
         let size = whole.pending.len() + whole.nodes.len();
-        (LOOKS_MAX / size.max(1)).min(TRIALS_MAX)
+        (VISITS_MAX / size.max(1)).min(TRIALS_MAX)
     }
 
     /// Whether the modified job would start now. False once the trial budget is spent.

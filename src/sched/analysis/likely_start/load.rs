@@ -11,7 +11,7 @@ use super::schedule::Resources;
 /// The length that is assumed of a job without a time limit, beyond the time that it has run.
 const UNLIMITED_S: u64 = 24 * 3_600;
 /// The weight of a run time that the history has not seen; see [`Cluster::likely_run_times`].
-const SURPRISE: f64 = 1.0;
+const UNSEEN_WEIGHT: f64 = 1.0;
 
 /// Times are seconds from now, or from the job's start.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ impl<'c> Load<'c> {
     }
 
     pub(super) fn draw(&self, rng: &mut Rng) -> u64 {
-        let point = rng.unit() * (self.times.last().map_or(0.0, |(_, sum)| *sum) + SURPRISE);
+        let point = rng.unit() * (self.times.last().map_or(0.0, |(_, sum)| *sum) + UNSEEN_WEIGHT);
         let known = self.times.iter().find(|(_, sum)| point < *sum);
         known.map_or_else(|| rng.range(1..=self.limit), |(time, _)| *time)
     }

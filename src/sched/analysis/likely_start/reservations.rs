@@ -43,9 +43,9 @@ pub(super) fn holes(snapshot: &Snapshot, spec: &JobSpec, pool: &Pool<'_>, from: 
         );
         let Ok(bounds) = NodeBounds::for_whole_limit(both, spec, until, from) else { continue };
         let applies = other.floats.is_none() && !other.is_for_restart_of(spec);
-        let barred = Vec::from_iter(other.nodes.iter().filter(|it| !bounds.allow(it)).cloned());
-        if applies && (bounds.has_parts() || !barred.is_empty()) {
-            let amount = pool.size_of(&barred);
+        let excluded = Vec::from_iter(other.nodes.iter().filter(|it| !bounds.allow(it)).cloned());
+        if applies && (bounds.has_parts() || !excluded.is_empty()) {
+            let amount = pool.size_of(&excluded);
             let times = other.occurrences().filter(|(_, end)| *end > from).take(OCCURRENCES_MAX[0]);
             holes.extend(times.map(|(start, end)| Hole { start: start.max(from), end, amount }));
         }

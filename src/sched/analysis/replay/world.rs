@@ -18,7 +18,7 @@ use crate::{STARTS_MAX, Snapshot, plan_under, schedule_command};
 const PASSES_MAX: u32 = 64;
 
 /// Attempts by the time at which something happens to them.
-type Agenda = BTreeMap<(Time, JobId), AttemptId>;
+type EventQueue = BTreeMap<(Time, JobId), AttemptId>;
 
 pub(crate) struct World<'r> {
     replay: &'r Replay<'r>,
@@ -28,8 +28,8 @@ pub(crate) struct World<'r> {
     /// Index of each unfinished job in the recording.
     indexes: BTreeMap<JobId, usize>,
     outcomes: Vec<Option<ReplayOutcome>>,
-    pub(crate) running: Agenda,
-    completing: Agenda,
+    pub(crate) running: EventQueue,
+    completing: EventQueue,
     /// When the last pass asked for another.
     again_at: Option<Time>,
     pub(super) milestones: Vec<(usize, Milestone)>,
@@ -58,8 +58,8 @@ impl<'r> World<'r> {
             now: at,
             indexes: BTreeMap::new(),
             outcomes: vec![None; replay.jobs.len()],
-            running: Agenda::new(),
-            completing: Agenda::new(),
+            running: EventQueue::new(),
+            completing: EventQueue::new(),
             again_at: None,
             milestones: Vec::new(),
             started: Vec::new(),
@@ -68,7 +68,7 @@ impl<'r> World<'r> {
     }
 
     pub(super) fn next_event(&self) -> Option<Time> {
-        let first = |agenda: &Agenda| agenda.first_key_value().map(|((at, _), _)| *at);
+        let first = |queue: &EventQueue| queue.first_key_value().map(|((at, _), _)| *at);
         let timers = [self.cluster.begin_next(self.now), self.cluster.time_limit_next()];
         let own = [first(&self.running), first(&self.completing), self.again_at];
         own.into_iter().chain(timers).flatten().min()
@@ -227,8 +227,8 @@ impl<'r> World<'r> {
     }
 }
 
-fn pop_due(agenda: &mut Agenda, now: Time) -> Option<(JobId, AttemptId)> {
-    let ((_, job), attempt) = agenda.first_entry().filter(|it| it.key().0 <= now)?.remove_entry();
+fn pop_due(queue: &mut EventQueue, now: Time) -> Option<(JobId, AttemptId)> {
+    let ((_, job), attempt) = queue.first_entry().filter(|it| it.key().0 <= now)?.remove_entry();
     Some((job, attempt))
 }
 

@@ -29,7 +29,7 @@ struct Bookings {
 }
 
 /// The first of `times`, and the last.
-fn thinned(mut times: BTreeSet<Time>) -> impl Iterator<Item = Time> {
+fn first_and_last(mut times: BTreeSet<Time>) -> impl Iterator<Item = Time> {
     let last = times.pop_last();
     times.into_iter().take(TIMES_MAX - 1).chain(last)
 }
@@ -79,7 +79,7 @@ impl Evaluator<'_, '_> {
             }
             (at, nodes)
         };
-        Bookings { list: Vec::new(), futures: thinned(ends.collect()).map(future).collect() }
+        Bookings { list: Vec::new(), futures: first_and_last(ends.collect()).map(future).collect() }
     }
 
     /// Plans one start, and returns whether it holds.
@@ -144,7 +144,7 @@ impl Evaluator<'_, '_> {
             entry.may_delay && snapshot.now < *at && *at <= snapshot.now + BACKFILL_WINDOW
         });
         let mut beyond = None;
-        for start in thinned(later.chain([snapshot.now]).collect()) {
+        for start in first_and_last(later.chain([snapshot.now]).collect()) {
             let Ok(bounds) = filter.bounds(start) else { continue };
             let mut available = self.in_service();
             let overlapping = bookings

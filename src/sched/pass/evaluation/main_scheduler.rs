@@ -148,7 +148,7 @@ impl<'a> Evaluator<'_, 'a> {
     pub(super) fn try_immediate_jobs(&mut self) {
         let by_job = self.entries.chunk_by(|one, next| one.job == next.job);
         for entries in by_job.filter(|entries| entries[0].view.spec.immediate) {
-            if self.entries.iter().any(|other| self.goes_first(other, entries)) {
+            if self.entries.iter().any(|other| self.outranks(other, entries)) {
                 self.jobs[entries[0].job].set(Reason::Priority);
                 continue;
             }
@@ -163,8 +163,8 @@ impl<'a> Evaluator<'_, 'a> {
     /// Only busy nodes or the partition's own rules lead to the next entry (`_select_nodes_base`).
     fn refuses_at_once(&mut self, entry: &Entry<'_>) -> bool {
         let is_admitted = self.meets_partition_limits(entry, false);
-        let objection = self.jobs[entry.job].reason;
-        if !is_admitted && objection != Reason::PartitionTimeLimit {
+        let reject_reason = self.jobs[entry.job].reason;
+        if !is_admitted && reject_reason != Reason::PartitionTimeLimit {
             return false;
         }
         let failure = self.select(entry, entry.view.requested_time(), &self.in_service());
@@ -179,13 +179,13 @@ impl<'a> Evaluator<'_, 'a> {
             _ => false,
         };
         if !is_admitted && !is_final {
-            traces.set(objection);
+            traces.set(reject_reason);
         }
         is_final
     }
 
     /// Whether `other` competes with a job in any of its partitions, and wins (`_top_priority`).
-    fn goes_first(&self, other: &Entry<'_>, own: &[Entry<'_>]) -> bool {
+    fn outranks(&self, other: &Entry<'_>, own: &[Entry<'_>]) -> bool {
         let Some(lowest) = own.iter().rfind(|it| !it.view.spec.requests.is_attracted()) else {
             return false;
         };

@@ -27,7 +27,7 @@ pub(super) struct Entry<'a> {
     pub(super) demand: Demand,
     pub(super) may_delay: bool,
     /// The partition's objection to the time limit, and to `--time-min`.
-    objections: [Option<Reason>; 2],
+    reject_reasons: [Option<Reason>; 2],
 }
 
 /// Whether building the queue clears a reason once it no longer applies (`JSR_PART`).
@@ -164,7 +164,7 @@ impl<'a> Pass<'a> {
         if spec.requests.is_attracted() {
             spec.requests.reserve(None);
         }
-        let objection = |spec: &JobSpec| {
+        let reject_reason = |spec: &JobSpec| {
             cluster
                 .reason_in(spec, conf)
                 .filter(|it| *it != Reason::PartitionTimeLimit || !job.time_limit_fixed)
@@ -173,8 +173,8 @@ impl<'a> Pass<'a> {
             time_limit: Some(Limit::Max(minutes)),
             ..JobSpec::clone(&job.spec)
         });
-        let whole = objection(&job.spec);
-        let objections = [whole, shortest.as_ref().map_or(whole, objection)];
+        let whole = reject_reason(&job.spec);
+        let reject_reasons = [whole, shortest.as_ref().map_or(whole, reject_reason)];
         let own = job.time_limit_from(self.snapshot.now);
         view.time_limit = match cluster.partition_time_limit(&spec, conf) {
             Some(limit) if spec.deadline.is_some() => limit.min(own),
@@ -209,7 +209,7 @@ impl<'a> Pass<'a> {
                 reservation,
                 demand,
                 may_delay,
-                objections,
+                reject_reasons,
             });
         }
     }
@@ -232,13 +232,13 @@ impl<'p, 'a> Evaluator<'p, 'a> {
     }
 
     pub(super) fn meets_partition_limits(&mut self, entry: &Entry<'_>, is_backfill: bool) -> bool {
-        let (traces, objection) =
-            (&mut self.jobs[entry.job], entry.objections[usize::from(is_backfill)]);
+        let (traces, reject_reason) =
+            (&mut self.jobs[entry.job], entry.reject_reasons[usize::from(is_backfill)]);
         traces.entry = entry.index;
-        if objection.is_some() || is_partition_limit(traces.reason) {
-            traces.set(objection.unwrap_or(Reason::None));
+        if reject_reason.is_some() || is_partition_limit(traces.reason) {
+            traces.set(reject_reason.unwrap_or(Reason::None));
         }
-        objection.is_none()
+        reject_reason.is_none()
     }
 
     /// A merge sort, as in glibc. With preemption the order is not transitive, so the result depends

@@ -73,9 +73,9 @@ impl<'a> Pass<'a> {
             order.sort_by_key(|(predicted, _)| *predicted);
             for (predicted, entry) in order {
                 self.predicted = Some(predicted);
-                let goes_on = self.step(entry, each);
+                let continues = self.step(entry, each);
                 self.predicted = None;
-                if !goes_on {
+                if !continues {
                     return;
                 }
             }

@@ -74,11 +74,11 @@ impl Demand {
     #[inline]
     pub(crate) fn candidate(&self, node: &NodeView, rows: u16) -> Option<Candidate> {
         let is_used = || node.jobs > 0 || node.gres_used.iter().any(|used| *used > 0);
-        let is_stranger = |who| node.jobs > 0 && !node.tenants.admit(who, self.user_only);
+        let has_other_tenant = |who| node.jobs > 0 && !node.tenants.admit(who, self.user_only);
         let lacks = |one: &GresRequest| self.gres_offered(node, one) < one.on_node(1).max(1);
         if node.whole_node_taken
             || ((self.needs.whole_node || self.changes(node)) && is_used())
-            || self.user.is_some_and(is_stranger)
+            || self.user.is_some_and(has_other_tenant)
             || self.needs.gres.iter().any(lacks)
         {
             return None;
@@ -91,7 +91,8 @@ impl Demand {
         let others = self.taken.get(&node.name).copied().unwrap_or(0);
         candidate.cpus_allowed = self.cpus_per_node_max.or(u32::MAX).saturating_sub(others);
         (candidate.index, candidate.weight) = (node.index, node.weight);
-        candidate.weight |= if self.changes(node) { crate::snapshot::build::ASLEEP } else { 0 };
+        candidate.weight |=
+            if self.changes(node) { crate::snapshot::build::BOOT_WEIGHT } else { 0 };
         candidate.is_exact = node.room.is_some();
         (!self.needs.whole_node || candidate.cpus_free >= self.cpus_all(node)).then_some(candidate)
     }

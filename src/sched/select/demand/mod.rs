@@ -136,12 +136,12 @@ impl Demand {
         select: Select,
         rules: Rules,
     ) -> Vec<Self> {
-        let wishes = spec.requests.prefer.as_ref().map(Some).into_iter();
+        let preferred = spec.requests.prefer.as_ref().map(Some).into_iter();
         let read = |request: Option<&String>| match request {
             Some(text) => Constraint::parse(text),
             None => Some(Constraint::default()),
         };
-        let read = wishes.chain([spec.features.as_ref()]).filter_map(read);
+        let read = preferred.chain([spec.features.as_ref()]).filter_map(read);
         read.map(|constraint| Self::with(spec, conf, select, rules, constraint)).collect()
     }
 

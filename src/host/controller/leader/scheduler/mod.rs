@@ -23,7 +23,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use flurm_sched::{Backlog, Culprit, ForecastAudit, HeadHints};
 
 pub(crate) use self::early_start::EarlyStart;
-use self::pace::{Moment, Pace, Progress};
+use self::pace::{Observation, Pace, Progress};
 pub(crate) use self::standby::Standby;
 use self::work::{Decisions, FullOutcome, Input};
 use crate::controller::state::{Controller, ProposeFailure};
@@ -123,12 +123,12 @@ impl<E: Env> Task<E> {
         self.controller.env().clock().monotonic()
     }
 
-    fn now(&self) -> Moment {
-        self.moment(&self.controller.locked())
+    fn now(&self) -> Observation {
+        self.observe(&self.controller.locked())
     }
 
-    fn moment(&self, replica: &crate::Replica) -> Moment {
-        Moment {
+    fn observe(&self, replica: &crate::Replica) -> Observation {
+        Observation {
             wall: self.controller.env().clock().wall(),
             monotonic: self.monotonic(),
             version: replica.plan_version(),
@@ -138,10 +138,10 @@ impl<E: Env> Task<E> {
     }
 
     /// Takes the current version, and the index, for a pass.
-    fn input(&mut self) -> (Moment, Input) {
+    fn input(&mut self) -> (Observation, Input) {
         let (begun, cluster) = {
             let replica = self.controller.locked();
-            (self.moment(&replica), replica.frozen())
+            (self.observe(&replica), replica.frozen())
         };
         let cluster =
             self.controller.local().panic_backoff.without_skipped_jobs(cluster, begun.monotonic);
@@ -173,13 +173,13 @@ impl<E: Env> Task<E> {
     /// Runs a full pass and commits its decisions.
     async fn full(&mut self) -> Result<(), ProposeFailure> {
         let (begun, input) = self.input();
-        let (outcome, is_overtaken) = self.compute_full(&begun, input).await;
+        let (outcome, is_stale) = self.compute_full(&begun, input).await;
         let ended = self.monotonic();
         let FullOutcome { backlog, culprits, decisions } = outcome;
         self.backlog = self.backlog.take().or(backlog);
         self.quarantine(&culprits).await?;
         match decisions {
-            Ok(decisions) => return self.conclude(&begun, ended, decisions, is_overtaken).await,
+            Ok(decisions) => return self.conclude(&begun, ended, decisions, is_stale).await,
             Err(_) if !culprits.is_empty() => E::Rt::sleep(RETRY_DELAY.duration()).await,
             Err(panic) => {
                 flurm_base::sometimes!("scheduling paused after a panic that no job explains");
@@ -192,7 +192,7 @@ impl<E: Env> Task<E> {
     }
 
     /// Also returns whether head passes may have started jobs meanwhile.
-    async fn compute_full(&mut self, begun: &Moment, input: Input) -> (FullOutcome, bool) {
+    async fn compute_full(&mut self, begun: &Observation, input: Input) -> (FullOutcome, bool) {
         let (published, audit) = (self.controller.estimates(), Arc::clone(&self.audit));
         let explains = self.controller.setup().explains_in_queue();
         let has_heads = self.pace.begin_full(begun);
@@ -211,7 +211,7 @@ impl<E: Env> Task<E> {
             FullOutcome { backlog: outcome.backlog.filter(|_| !is_copy), ..outcome }
         }));
         let mut watch = self.controller.raft().watch();
-        let mut is_overtaken = false;
+        let mut is_stale = false;
         while has_heads && self.controller.leading() == Some(self.term) {
             let _ = watch.current();
             let wait = self.pace.head_wait(&self.now());
@@ -225,36 +225,35 @@ impl<E: Env> Task<E> {
             };
             let first = E::Rt::select2(pass.as_mut(), Box::pin(idle)).await;
             match first {
-                Select2::First(outcome) => return (outcome, is_overtaken),
+                Select2::First(outcome) => return (outcome, is_stale),
                 Select2::Second(false) => break,
                 Select2::Second(true) if wait != Some(Span(0)) => {}
                 Select2::Second(true) => match self.head().await {
-                    Ok(starts) => is_overtaken |= starts,
+                    Ok(starts) => is_stale |= starts,
                     Err(_) => return (pass.await, true),
                 },
             }
         }
-        (pass.await, is_overtaken)
+        (pass.await, is_stale)
     }
 
     /// Records a full pass and commits what still applies of it.
     async fn conclude(
         &mut self,
-        begun: &Moment,
+        begun: &Observation,
         ended: Span,
         mut decisions: Decisions,
-        is_overtaken: bool,
+        is_stale: bool,
     ) -> Result<(), ProposeFailure> {
         self.controller.metrics().scheduler.audit(decisions.audited);
-        let only_revises =
-            decisions.starts.is_empty() && !decisions.is_unfinished() && !is_overtaken;
+        let only_revises = decisions.starts.is_empty() && !decisions.is_unfinished() && !is_stale;
         if only_revises && let Some(until) = self.pace.revision_pause(begun) {
             (decisions.reasons, decisions.evaluations) = (Vec::new(), Vec::new());
             decisions.again_at = Some(decisions.again_at.map_or(until, |at| at.min(until)));
         }
         let (is_unfinished, again_at) = (decisions.is_unfinished(), decisions.again_at);
         let mut is_lost = false;
-        if is_overtaken {
+        if is_stale {
             flurm_base::sometimes!("a head pass overtook a full pass");
             let cluster = self.controller.cluster();
             let waits = |start: &Start| cluster.job(start.job).is_some_and(Job::is_startable);
@@ -300,7 +299,7 @@ impl<E: Env> Task<E> {
 
     fn statistics(
         &self,
-        begun: &Moment,
+        begun: &Observation,
         ended: Span,
         backfilled: usize,
         is_cut: bool,

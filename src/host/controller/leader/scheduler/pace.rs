@@ -44,7 +44,7 @@ const NEVER: u64 = u64::MAX;
 
 /// The clocks and the replica's counters at one moment.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Moment {
+pub(super) struct Observation {
     pub(super) wall: Time,
     pub(super) monotonic: Span,
     /// [`crate::Replica::plan_version`].
@@ -54,7 +54,7 @@ pub(super) struct Moment {
     pub(super) pending: usize,
 }
 
-impl Moment {
+impl Observation {
     fn is_long(&self) -> bool {
         self.pending > LONG_QUEUE.get()
     }
@@ -88,17 +88,17 @@ struct Cooldown {
     until: Span,
     /// Applies instead of `until` while no resources are freed.
     at_most_until: Span,
-    /// [`Moment::free_version`] before the pass.
+    /// [`Observation::free_version`] before the pass.
     free_version: u64,
 }
 
 impl Cooldown {
-    fn new(begun: &Moment, ended: Span, [freed, otherwise]: [Span; 2]) -> Self {
+    fn new(begun: &Observation, ended: Span, [freed, otherwise]: [Span; 2]) -> Self {
         let free_version = begun.free_version;
         Self { until: ended + freed, at_most_until: ended + otherwise, free_version }
     }
 
-    fn left(&self, now: &Moment) -> Span {
+    fn left(&self, now: &Observation) -> Span {
         let is_freed = now.free_version != self.free_version;
         let until = if is_freed { self.until } else { self.at_most_until };
         Span(until.0.saturating_sub(now.monotonic.0))
@@ -134,7 +134,7 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Time until the next full pass; `None` if it waits for a state change.
-    pub(super) fn full_wait(&self, now: &Moment) -> Option<Span> {
+    pub(super) fn full_wait(&self, now: &Observation) -> Option<Span> {
         let needed = match self.planned {
             Some(last) if last.version == now.version || last.version == NEVER => {
                 last.again_at?.since(now.wall)
@@ -146,7 +146,7 @@ impl Pace {
 
     /// Like [`Self::full_wait`], for a head pass. With a short queue, one runs only if full passes
     /// are slow and nothing but the free resources has changed.
-    pub(super) fn head_wait(&self, now: &Moment) -> Option<Span> {
+    pub(super) fn head_wait(&self, now: &Observation) -> Option<Span> {
         let is_freed = |last: Planned| last.is_slow && last.queue_version == now.queue_version();
         let helps = now.is_long() || now.pending > 0 && self.planned.is_some_and(is_freed);
         let is_stopped =
@@ -155,12 +155,12 @@ impl Pace {
     }
 
     /// Records the beginning of a full pass. Returns whether head passes run during it.
-    pub(super) fn begin_full(&mut self, now: &Moment) -> bool {
+    pub(super) fn begin_full(&mut self, now: &Observation) -> bool {
         self.seen = Some(now.version);
         now.is_long() && !self.is_exclusive && self.planned.is_none_or(|last| last.is_slow)
     }
 
-    pub(super) fn end_full(&mut self, begun: &Moment, ended: Span, progress: Progress) {
+    pub(super) fn end_full(&mut self, begun: &Observation, ended: Span, progress: Progress) {
         let took = ended - begun.monotonic;
         let head_starts = std::mem::take(&mut self.head_starts);
         let factors = match begun.is_long() {
@@ -188,7 +188,7 @@ impl Pace {
         });
     }
 
-    pub(super) fn end_head(&mut self, begun: &Moment, ended: Span, starts: bool) {
+    pub(super) fn end_head(&mut self, begun: &Observation, ended: Span, starts: bool) {
         let took = ended - begun.monotonic;
         let (least, most) = HEAD_IDLE;
         let factor = if starts { 1 } else { 3 };
@@ -206,7 +206,7 @@ impl Pace {
     }
 
     /// Records the number of commands of a pass that changes only reasons and estimates, or else 0.
-    pub(super) fn count_revision(&mut self, begun: &Moment, commands: usize) {
+    pub(super) fn count_revision(&mut self, begun: &Observation, commands: usize) {
         let (count, version) = self.revisions;
         let earlier = if version == begun.version { count } else { 0 };
         self.revisions =
@@ -214,7 +214,7 @@ impl Pace {
     }
 
     /// Returns until when reasons and estimates must stay, if they oscillate.
-    pub(super) fn revision_pause(&self, begun: &Moment) -> Option<Time> {
+    pub(super) fn revision_pause(&self, begun: &Observation) -> Option<Time> {
         let (count, version) = self.revisions;
         (count >= REVISIONS_MAX && version == begun.version).then(|| begun.wall + REVISION_PAUSE)
     }
@@ -225,7 +225,7 @@ impl Pace {
     }
 
     /// Suspends scheduling after a panic that no job explains. Returns for how long.
-    pub(super) fn pause_after_panic(&mut self, begun: &Moment, ended: Span) -> Span {
+    pub(super) fn pause_after_panic(&mut self, begun: &Observation, ended: Span) -> Span {
         let pause = times(self.panic_pause, 2).clamp(PANIC_PAUSE.0, PANIC_PAUSE.1);
         let full = Cooldown::new(begun, ended, [pause; 2]);
         *self = Self { full, panic_pause: pause, ..Self::default() };
@@ -249,18 +249,18 @@ mod tests {
 
     const LONG: usize = 1_000_000;
 
-    fn begun(pending: usize) -> Moment {
-        Moment { pending, ..Moment::default() }
+    fn begun(pending: usize) -> Observation {
+        Observation { pending, ..Observation::default() }
     }
 
     /// Waits in milliseconds at `ended`, after resources were freed and after a submission.
     fn waits(
         pending: usize,
         ended: Span,
-        wait: impl Fn(&Moment) -> Option<Span>,
+        wait: impl Fn(&Observation) -> Option<Span>,
     ) -> [Option<u64>; 2] {
         [1, 0].map(|free_version| {
-            let now = Moment { monotonic: ended, version: 1, free_version, ..begun(pending) };
+            let now = Observation { monotonic: ended, version: 1, free_version, ..begun(pending) };
             wait(&now).map(|span| span.0 / 1_000)
         })
     }
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn an_unchanged_queue_needs_no_pass() {
         let pace = after_full(LONG, 40, Progress::default());
-        let later = Moment { monotonic: Span::secs(60), ..begun(LONG) };
+        let later = Observation { monotonic: Span::secs(60), ..begun(LONG) };
         assert_eq!((pace.full_wait(&later), pace.head_wait(&later)), (None, None));
     }
 

@@ -27,7 +27,7 @@ const COMMAND_STARTS_MAX: usize = 256;
 /// Changed pending reasons per command, likewise.
 const COMMAND_REASONS_MAX: usize = 1_000;
 /// Maximum number of jobs with a detailed pending reason (`ExplainInQueue`).
-const SENTENCES_MAX: usize = 2_000;
+const EXPLANATIONS_MAX: usize = 2_000;
 
 /// The input of a pass.
 pub(super) struct Input {
@@ -89,13 +89,13 @@ impl Decisions {
 
 /// Keeps the index only if rebuilding it would cost more: it pins a version, which `apply` then has
 /// to copy in part.
-fn worth_keeping(backlog: Backlog, cluster: &Cluster) -> Option<Backlog> {
+fn retain_backlog(backlog: Backlog, cluster: &Cluster) -> Option<Backlog> {
     (cluster.pending_count() > HEAD.get()).then_some(backlog)
 }
 
 /// Moves the index to `cluster`, which frees the version that it pinned.
 pub(super) fn refresh(backlog: Backlog, cluster: Arc<Cluster>) -> Option<Backlog> {
-    worth_keeping(contain(|| backlog.advance(Arc::clone(&cluster))).ok()?, &cluster)
+    retain_backlog(contain(|| backlog.advance(Arc::clone(&cluster))).ok()?, &cluster)
 }
 
 /// Runs a head pass. A panic is left to the next full pass.
@@ -114,7 +114,7 @@ pub(super) fn head(input: Input, hints: &HeadHints) -> HeadOutcome {
     });
     let pass = pass.unwrap_or_default();
     HeadOutcome {
-        backlog: worth_keeping(backlog, &cluster).filter(|_| is_whole),
+        backlog: retain_backlog(backlog, &cluster).filter(|_| is_whole),
         starts: batches(&cluster, pass.starts),
         selected: pass.selected,
         backfilled: pass.backfilled,
@@ -142,7 +142,7 @@ pub(super) fn full(
             let policy = flurm_ctld::scheduling_policy(&conf, &cluster, now).with_work_limit(last);
             let sizes = SampleSizes { full: SAMPLE.get(), head: HEAD.get() };
             let (planned, found) = backlog.plan(now, &policy, sizes);
-            (kept, culprits) = (worth_keeping(backlog, &cluster), found);
+            (kept, culprits) = (retain_backlog(backlog, &cluster), found);
             pass = planned?;
         }
         // A failed forecast must not stop the scheduler.
@@ -190,7 +190,7 @@ fn conclude(
     let times = [begins, reordered, plan.again_at, slice_ends];
     let (backfilled, is_cut) = (backfilled(&plan, &first), plan.starts.len() >= STARTS_MAX);
     let starts = batches(cluster, std::mem::take(&mut plan.starts));
-    let is_news = |new: &StartEstimates| {
+    let has_changed = |new: &StartEstimates| {
         published.made.is_none()
             || new.jobs != published.jobs
             || new.sentences != published.sentences
@@ -199,7 +199,7 @@ fn conclude(
     estimates.describe_node_shortage(&short_of_nodes);
     estimates.describe_topology_misfits(&without_topology_unit, cluster);
     estimates.describe_cancelled_jobs(published, cluster);
-    let estimates = Some(estimates).filter(is_news);
+    let estimates = Some(estimates).filter(has_changed);
     let again_at = times.into_iter().flatten().min();
     Decisions {
         starts,
@@ -270,10 +270,10 @@ fn estimates(made: Time, plan: Plan, explains: bool) -> StartEstimates {
     let expected = |(job, planned): (JobId, PlannedStart)| {
         (job, Expected { start: planned.start, nodes: planned.nodes })
     };
-    let telling = plan.waiting.into_iter().filter(|why| explains && !why.text.is_empty());
-    let sentence =
+    let explained = plan.waiting.into_iter().filter(|why| explains && !why.text.is_empty());
+    let explanation =
         |why: Explanation| (why.job, flurm_ctld::explain::in_queue(why.reason, &why.text));
-    let sentences = telling.take(SENTENCES_MAX).map(sentence).collect();
+    let sentences = explained.take(EXPLANATIONS_MAX).map(explanation).collect();
     let jobs = plan.planned.into_iter().map(expected).collect();
     StartEstimates { made: Some(made), jobs, sentences }
 }

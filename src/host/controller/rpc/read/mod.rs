@@ -145,7 +145,7 @@ async fn catch_up<E: Env>(
     if FilesKey::of(&files) != grant.files || !controller.locked().is_final() {
         return Err(Unserved::Forward);
     }
-    Ok(LeaderView { now: grant.now, estimates: grant.estimates, files, disk_room: None })
+    Ok(LeaderView { now: grant.now, estimates: grant.estimates, files, disk_space: None })
 }
 
 /// Builds the reply from this replica, which must be up to date.

@@ -3,7 +3,7 @@
 //! Large listings are built one at a time in each of three lanes: job records, partitions, and the
 //! rest. A version of the state is held only while a listing is built.
 
-mod turns;
+mod permits;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,8 +17,8 @@ use flurm_model::Cluster;
 use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
 use flurm_wire::{Errno, Message};
 
-pub(in crate::controller::rpc) use self::turns::Turn;
-use self::turns::Turns;
+pub(in crate::controller::rpc) use self::permits::Permit;
+use self::permits::Permits;
 use super::refuse;
 use crate::controller::rpc::decide::{self, Inputs, internal_error};
 use crate::controller::rpc::reply::{Response, code};
@@ -28,15 +28,15 @@ use crate::task::detach;
 /// Interval at which unused records expire; they are kept for one to two intervals.
 static EXPIRY: Knob<Span> =
     Knob::new("host.listing.expiry", Span::secs(150), Span::secs(2), Span::secs(150));
-/// Interval between tries to get a [`Turn`].
-const TURN_PAUSE: Span = Span::millis(10);
+/// Interval between tries to get a [`Permit`].
+const PERMIT_RETRY: Span = Span::millis(10);
 
 type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
 type Built = Result<Listing, Refused>;
 
 /// A controller's state for serving listings.
 pub(super) struct Listings<E: Env> {
-    turns: Turns,
+    permits: Permits,
     jobs: Lock<E, Cache>,
     /// Apart from the jobs, because squeue requests partitions even for one job.
     partitions: Lock<E, Cache>,
@@ -50,7 +50,7 @@ pub(super) struct Listings<E: Env> {
 impl<E: Env> Default for Listings<E> {
     fn default() -> Self {
         Self {
-            turns: Turns::default(),
+            permits: Permits::default(),
             jobs: Mutex::new(Cache::default()),
             partitions: Mutex::new(Cache::default()),
             uncached: Mutex::new(()),
@@ -77,7 +77,7 @@ pub(super) async fn answer<E: Env>(
             effort => effort,
         }
     };
-    let Some(turn) = take_turn(controller, inputs.identity.uid).await else {
+    let Some(permit) = acquire_permit(controller, inputs.identity.uid).await else {
         let refusal = code(Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF);
         return refuse(inputs.identity, message, &refusal, inputs.release);
     };
@@ -100,7 +100,7 @@ pub(super) async fn answer<E: Env>(
         decide::run::<E, _>(true, move || work(None)).await
     };
     match built {
-        Ok(built) => respond(&listings.freshness, &query.0, message, built, Some(turn)),
+        Ok(built) => respond(&listings.freshness, &query.0, message, built, Some(permit)),
         Err(panic) => Response::of(&internal_error(panic), query.0.release),
     }
 }
@@ -116,7 +116,7 @@ fn respond(
     inputs: &Inputs,
     query: &Message,
     built: Built,
-    turn: Option<Turn>,
+    permit: Option<Permit>,
 ) -> Response {
     let listing = match built {
         Ok(listing) => listing,
@@ -128,20 +128,20 @@ fn respond(
     });
     match is_current {
         true => Response::of(&code(Errno::SLURM_NO_CHANGE_IN_DATA), inputs.release),
-        false => Response::listing(listing, turn),
+        false => Response::listing(listing, permit),
     }
 }
 
 /// Waits for a turn, at most as long as a request may wait for a leader.
-async fn take_turn<E: Env>(controller: &Controller<E>, uid: u32) -> Option<Turn> {
+async fn acquire_permit<E: Env>(controller: &Controller<E>, uid: u32) -> Option<Permit> {
     let clock = controller.env().clock();
     let deadline = clock.monotonic() + controller.hold_max();
     loop {
-        let turn = controller.reads().listings.turns.try_take(uid);
-        if turn.is_some() || clock.monotonic() >= deadline {
-            return turn;
+        let permit = controller.reads().listings.permits.try_take(uid);
+        if permit.is_some() || clock.monotonic() >= deadline {
+            return permit;
         }
-        E::Rt::sleep(TURN_PAUSE.duration()).await;
+        E::Rt::sleep(PERMIT_RETRY.duration()).await;
     }
 }
 

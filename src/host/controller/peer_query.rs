@@ -1,4 +1,4 @@
-//! Questions that controllers ask each other about their own condition.
+//! Queries between controllers about their own state.
 //!
 //! They travel like forwarded requests, with a protocol version that no client can have.
 
@@ -17,14 +17,14 @@ use crate::controller::leader::fitness;
 use crate::controller::peers::{self, ForwardedAnswer};
 use crate::controller::state::Controller;
 
-/// [`peers::Forwarded::release`] of a question.
+/// [`peers::Forwarded::release`] of a query.
 pub(crate) const RELEASE: u16 = 0;
 /// How long a peer may take to answer.
 const ANSWER_MAX: Span = Span::secs(5);
 
-/// A question for another controller. Append new variants: an older release answers none of them.
+/// A query for another controller. Append new variants: an older release answers none of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Question {
+pub(crate) enum PeerQuery {
     /// For the leader: which files does the replicated configuration come from?
     FilesInForce,
     /// Did you start while the configuration had this serial number, and with which files?
@@ -41,13 +41,13 @@ pub(crate) enum Question {
     Candidacy,
     /// For the leader: transfer leadership to this member. Not answered.
     HandOver(u64),
-    /// For how many bytes of job data does your disk have room?
-    Room,
+    /// Requests the bytes of job data that fit on the disk.
+    DiskSpace,
     /// Have you issued a sign-in link with this UID and digest? It is then used up.
     RedeemLink(u32, SecretDigest),
 }
 
-/// The answer to the [`Question`] of the same name.
+/// The answer to the [`PeerQuery`] of the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
     FilesInForce(FilesStamp),
@@ -57,81 +57,81 @@ pub(crate) enum Answer {
     VersionMax(u8),
     Digest(Digest),
     Index(u64),
-    Room(u64),
+    DiskSpace(u64),
     Redeemed(bool),
 }
 
 /// Asks one controller, which may be this one. Returns `None` if it does not answer.
-pub(crate) async fn ask<E: Env>(
+pub(crate) async fn query_one<E: Env>(
     controller: &Controller<E>,
     id: u64,
-    question: &Question,
+    query: &PeerQuery,
 ) -> Option<Answer> {
     if id == controller.raft().status().id {
-        return answer(controller, question).await;
+        return answer(controller, query).await;
     }
-    peers::ask(controller, id, RELEASE, codec::encode(question), ANSWER_MAX).await
+    peers::ask(controller, id, RELEASE, codec::encode(query), ANSWER_MAX).await
 }
 
 /// Asks the controllers `ids` concurrently. The answers have the same order.
-pub(crate) async fn ask_each<E: Env>(
+pub(crate) async fn query_each<E: Env>(
     controller: &Controller<E>,
     ids: &[u64],
-    question: &Question,
+    query: &PeerQuery,
 ) -> Vec<Option<Answer>> {
-    let requested: Vec<_> = ids.iter().map(|id| ask(controller, *id, question)).collect();
+    let requested: Vec<_> = ids.iter().map(|id| query_one(controller, *id, query)).collect();
     join_all(requested).await
 }
 
-/// Like [`ask_each`], but waits at most `limit`.
-pub(crate) async fn ask_within<E: Env>(
+/// Like [`query_each`], but waits at most `limit`.
+pub(crate) async fn query_within<E: Env>(
     controller: &Controller<E>,
     ids: &[u64],
-    question: &Question,
+    query: &PeerQuery,
     limit: Duration,
 ) -> Vec<Option<Answer>> {
-    let ask = |id: &u64| E::Rt::timeout(limit, ask(controller, *id, question));
-    let requested: Vec<_> = ids.iter().map(ask).collect();
+    let send = |id: &u64| E::Rt::timeout(limit, query_one(controller, *id, query));
+    let requested: Vec<_> = ids.iter().map(send).collect();
     join_all(requested).await.into_iter().map(|answer| answer.ok().flatten()).collect()
 }
 
 /// Answers the encoded question of a peer.
 pub(crate) async fn serve<E: Env>(controller: &Controller<E>, body: &[u8]) -> ForwardedAnswer {
-    let Ok(question) = codec::decode(body) else { return ForwardedAnswer::NotLeader };
-    if let Question::HandOver(to) = question
+    let Ok(query) = codec::decode(body) else { return ForwardedAnswer::NotLeader };
+    if let PeerQuery::HandOver(to) = query
         && let Err(text) = handover::step_down(controller, |id| id == to).await
     {
-        tracing::warn!("could not hand over to the controller with Id {to}: {text}");
+        tracing::warn!("could not transfer leadership to the controller with Id {to}: {text}");
     }
-    ForwardedAnswer::of(answer(controller, &question).await)
+    ForwardedAnswer::of(answer(controller, &query).await)
 }
 
-async fn answer<E: Env>(controller: &Controller<E>, question: &Question) -> Option<Answer> {
-    match question {
-        Question::FilesInForce => {
+async fn answer<E: Env>(controller: &Controller<E>, query: &PeerQuery) -> Option<Answer> {
+    match query {
+        PeerQuery::FilesInForce => {
             controller.leading()?;
             let replica = controller.locked();
             let cluster = replica.cluster();
             cluster.is_configured().then(|| Answer::FilesInForce(cluster.settings().files))
         }
-        Question::StartedWith(serial) => {
+        PeerQuery::StartedWith(serial) => {
             Some(Answer::StartedWith(controller.start_files().offer(*serial)))
         }
-        Question::Fitness(hosts) => {
+        PeerQuery::Fitness(hosts) => {
             Some(Answer::Fitness(fitness::check(controller, hosts).await.is_ok()))
         }
-        Question::VersionMax => {
+        PeerQuery::VersionMax => {
             Some(Answer::VersionMax(controller.executable().running().cluster_version_max))
         }
-        Question::Digest(index) => controller.local().digests.at(*index).map(Answer::Digest),
-        Question::ReadIndex => controller.raft().read_barrier().await.ok().map(Answer::Index),
-        Question::Candidacy => handover::candidacy(controller).await.map(Answer::Index),
-        Question::Room => super::disk_room::measure(controller).await.map(Answer::Room),
-        Question::RedeemLink(uid, secret) => {
+        PeerQuery::Digest(index) => controller.local().digests.at(*index).map(Answer::Digest),
+        PeerQuery::ReadIndex => controller.raft().read_barrier().await.ok().map(Answer::Index),
+        PeerQuery::Candidacy => handover::candidacy(controller).await.map(Answer::Index),
+        PeerQuery::DiskSpace => super::disk_space::measure(controller).await.map(Answer::DiskSpace),
+        PeerQuery::RedeemLink(uid, secret) => {
             let now = controller.env().clock().monotonic();
             Some(Answer::Redeemed(controller.local().links.redeem(*uid, secret, now)))
         }
         // Only a peer asks this; see `serve`.
-        Question::HandOver(_) => None,
+        PeerQuery::HandOver(_) => None,
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use flurm_rt::{AsyncRuntime, Env, Fs};
 
 use crate::controller::accounting::STORE_FILE;
+use crate::controller::peer_query::{self, Answer, PeerQuery};
 use crate::controller::state::Controller;
-use crate::controller::survey::{self, Answer, Question};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Job data is in a snapshot, in the next one, and twice in a log that grows as large.
@@ -25,33 +25,35 @@ pub(crate) async fn measure<E: Env>(controller: &Controller<E>) -> Option<u64> {
     Some(in_all.min(stored + available.saturating_sub(log / 2) / 2))
 }
 
-/// The least of `rooms`. While a majority of `voters` remains, that of a disk on which refusing jobs
+/// The least of `spaces`. While a majority of `voters` remains, that of a disk on which refusing jobs
 /// would no longer help does not count.
-fn least(mut rooms: Vec<u64>, voters: usize, stored: u64) -> Option<u64> {
-    rooms.sort_unstable();
-    let spare = rooms.len().saturating_sub(voters / 2 + 1);
-    let hopeless = rooms.iter().take(spare).take_while(|room| **room <= stored / 2).count();
-    rooms.get(hopeless).copied()
+fn least(mut spaces: Vec<u64>, voters: usize, stored: u64) -> Option<u64> {
+    spaces.sort_unstable();
+    let spare = spaces.len().saturating_sub(voters / 2 + 1);
+    let too_small = spaces.iter().take(spare).take_while(|space| **space <= stored / 2).count();
+    spaces.get(too_small).copied()
 }
 
 /// Keeps the room up to date. A follower knows only its own, which applies at once if it is elected.
 pub(crate) async fn monitor<E: Env>(controller: Controller<E>) {
     while controller.raft().status().stopped.is_none() {
-        let mut room = measure(&controller).await;
-        if room.is_none() && controller.env().fs().capacity(controller.data_dir()).await.is_err() {
+        let mut space = measure(&controller).await;
+        if space.is_none() && controller.env().fs().capacity(controller.data_dir()).await.is_err() {
             return;
         }
         if controller.leading().is_some() {
             let voters = controller.raft().status().voters;
-            let answers = survey::ask_within(&controller, &voters, &Question::Room, INTERVAL).await;
-            let rooms = answers.into_iter().filter_map(|answer| match answer {
-                Some(Answer::Room(bytes)) => Some(bytes),
+            let answers =
+                peer_query::query_within(&controller, &voters, &PeerQuery::DiskSpace, INTERVAL)
+                    .await;
+            let spaces = answers.into_iter().filter_map(|answer| match answer {
+                Some(Answer::DiskSpace(bytes)) => Some(bytes),
                 _ => None,
             });
             let stored = controller.locked().cluster().data_bytes();
-            room = least(rooms.collect(), voters.len(), stored);
+            space = least(spaces.collect(), voters.len(), stored);
         }
-        *controller.local().disk_room.lock() = room;
+        *controller.local().disk_space.lock() = space;
         E::Rt::sleep(INTERVAL).await;
     }
 }

@@ -12,30 +12,30 @@ const LISTINGS_MAX: usize = 64;
 
 /// The number of listings in progress, by uid.
 #[derive(Clone, Default)]
-pub(super) struct Turns(Arc<Mutex<BTreeMap<u32, usize>>>);
+pub(super) struct Permits(Arc<Mutex<BTreeMap<u32, usize>>>);
 
 /// Counts a listing as in progress until it is dropped.
-pub(in crate::controller::rpc) struct Turn {
-    turns: Turns,
+pub(in crate::controller::rpc) struct Permit {
+    permits: Permits,
     uid: u32,
 }
 
-impl Turns {
+impl Permits {
     /// A user's first listing is always admitted, so stalled readers delay only their own user.
-    pub(super) fn try_take(&self, uid: u32) -> Option<Turn> {
+    pub(super) fn try_take(&self, uid: u32) -> Option<Permit> {
         let mut users = self.0.lock();
         let own = users.get(&uid).copied().unwrap_or(0);
         if own >= USER_LISTINGS_MAX || own > 0 && users.values().sum::<usize>() >= LISTINGS_MAX {
             return None;
         }
         users.insert(uid, own + 1);
-        Some(Turn { turns: self.clone(), uid })
+        Some(Permit { permits: self.clone(), uid })
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
-        let mut users = self.turns.0.lock();
+        let mut users = self.permits.0.lock();
         match users.get_mut(&self.uid) {
             Some(count) if *count > 1 => *count -= 1,
             _ => _ = users.remove(&self.uid),
@@ -49,13 +49,13 @@ mod tests {
 
     #[test]
     fn other_users_cannot_take_a_users_first_turn() {
-        let turns = Turns::default();
-        let fill = |uid| std::iter::from_fn(|| turns.try_take(uid)).collect::<Vec<_>>();
+        let permits = Permits::default();
+        let fill = |uid| std::iter::from_fn(|| permits.try_take(uid)).collect::<Vec<_>>();
         let mut held: Vec<_> = (1..=10).map(fill).collect();
         assert_eq!(held.iter().map(Vec::len).collect::<Vec<_>>(), [8, 8, 8, 8, 8, 8, 8, 8, 1, 1]);
         held[0].clear();
         assert_eq!(fill(9).len(), 6);
         drop(held);
-        assert!(turns.0.lock().is_empty());
+        assert!(permits.0.lock().is_empty());
     }
 }

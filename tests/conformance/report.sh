@@ -4,7 +4,6 @@
 #   report.sh WORK RELEASE
 #
 # WORK/flurm has a line `RELEASE TEST VERDICT` for every test, and WORK/slurm for those that did not pass.
-# WORK/commit names the commit that was tested.
 set -euo pipefail
 work="$1" release="$2" here="$(dirname "$0")"
 
@@ -43,10 +42,10 @@ rows() { # release, whether Slurm passes them (1 or 0)
 }
 
 if [ "$release" = 22.05 ]; then
-    option=suite other='[current suite](conformance.md)'
+    option=suite other='The [current suite](conformance.md) has its own page.'
     suite="Slurm 22.05.9's Expect and Python tests, with Debian's 22.05 clients."
 else
-    option=current other='[suite of 22.05](conformance-22.05.md)'
+    option=current other="\`ci/conformance --suite PATH\` runs the suite of 22.05.9 against [its expected verdicts](../../tests/conformance/22.05)."
     suite="the Python tests of Slurm's master branch (cbbe393367, August 2026), with Debian's 26.05 clients, as an unprivileged user. Those that
 need other settings or nodes run with \`--auto-config\`, where the suite configures and starts the daemons itself."
 fi
@@ -54,9 +53,9 @@ fi
 cat <<PAGE
 # Slurm's own testsuite against FLURM, with clients of $release
 
-\`ci/conformance --$option PATH --update\` writes this page from one run, here at commit $(cat "$work/commit"), of an unmodified suite:
+\`ci/conformance --$option PATH --update\` writes this page from one run of an unmodified suite:
 $suite
-The $other has its own page.
+$other
 
 Each test runs once, on a new cluster on loopback that [tests/conformance](../../tests/conformance) describes: by default one
 controller and four nodes of four CPUs. A Python file counts as one test, which fails if any of its cases does. Each test

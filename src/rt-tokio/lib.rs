@@ -39,7 +39,7 @@ mod tree;
 mod wait;
 
 pub use allocator::Allocator;
-pub use cgroup::{CgroupSettings, Constraints};
+pub use cgroup::{CgroupSettings, Constraints, probe_device_filter};
 pub use child::oom::{set_node_daemon_oom_score, set_step_daemon_oom_score};
 pub use clock::SystemClock;
 pub use container::{Containment, SystemContainer};

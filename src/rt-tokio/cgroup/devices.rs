@@ -123,8 +123,8 @@ pub(crate) fn deny(group: &Path, paths: &[String]) -> io::Result<()> {
     load(&program(&devices)).and_then(|program| attach(&program, &group)).map_err(refused)
 }
 
-/// Checks that [`deny`] can load its program.
-pub(crate) fn probe() -> io::Result<()> {
+/// Checks that this process can load the eBPF device filter of cgroup v2.
+pub fn probe() -> io::Result<()> {
     load(&program(&[])).map(drop).map_err(refused)
 }
 

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 
 use flurm_rt::Usage;
 
+pub use self::devices::probe as probe_device_filter;
 pub(crate) use self::layout::Layout;
 pub(crate) use self::placement::Placement;
 pub use self::placement::{CgroupSettings, Constraints};

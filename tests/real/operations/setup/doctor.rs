@@ -111,10 +111,15 @@ fn a_new_host_is_told_what_it_lacks() {
     let mpi_conf = format!("PMIxEnv=LD_LIBRARY_PATH={}", site.path(""));
     fs::write(site.0.join("etc/mpi.conf"), mpi_conf).unwrap();
     // Host n1, without a network or cgroups, and with a broken libpmix.
-    let script = "cd \"$0\" && hostname n1 && mount --bind hosts /etc/hosts && \
-        mount --bind nsswitch.conf /etc/nsswitch.conf && umount -l /sys/fs/cgroup && bin/flurm doctor";
-    let ran =
-        root.run("unshare", &["--net", "--uts", "--mount", "sh", "-c", script, &site.path("")]);
+    let doctor = |prefix: &str| {
+        let script = format!(
+            "cd \"$0\" && hostname n1 && mount --bind hosts /etc/hosts && \
+             mount --bind nsswitch.conf /etc/nsswitch.conf && umount -l /sys/fs/cgroup && \
+             {prefix} bin/flurm doctor"
+        );
+        root.run("unshare", &["--net", "--uts", "--mount", "sh", "-c", &script, &site.path("")])
+    };
+    let ran = doctor("");
     assert_eq!(ran.status, 1, "{}", ran.err);
     assert_finds(&ran, "ok", "configuration", "host n1 is node n1");
     assert_finds(&ran, "failure", "configuration", "SlurmUser=absent");
@@ -125,4 +130,9 @@ fn a_new_host_is_told_what_it_lacks() {
     assert_finds(&ran, "failure", "names", "could not resolve n3");
     assert_finds(&ran, "failure", "cgroups", "ConstrainCores");
     assert_finds(&ran, "warning", "pmix", "libpmix.so.2");
+
+    // As in a container, where root may not load eBPF programs.
+    let ran =
+        doctor("mount -t cgroup2 none /sys/fs/cgroup && setpriv --bounding-set=-bpf,-sys_admin");
+    assert_finds(&ran, "failure", "cgroups", "ConstrainDevices: the eBPF device filter");
 }

@@ -93,10 +93,25 @@ pub(super) fn check(site: &Site, out: &mut Section<'_>) {
             format!("boot with cgroup_enable={controller}, or remove {key} from cgroup.conf"),
         );
     }
+    if found.unified.is_some() && needed.iter().any(|(_, controller)| *controller == "devices") {
+        check_device_filter(out);
+    }
     out.otherwise_ok(match needed.is_empty() {
         true => format!("cgroup {layout} tracks jobs, and no constraints are configured"),
         false => format!("cgroup {layout} has the controllers for {keys}"),
     });
+}
+
+/// flurmd does not start if it cannot load the filter, as in many containers.
+fn check_device_filter(out: &mut Section<'_>) {
+    if rustix::process::geteuid().is_root()
+        && let Err(error) = flurm_rt_tokio::probe_device_filter()
+    {
+        out.fail(
+            format!("ConstrainDevices: {error}"),
+            "allow the bpf system call, or remove ConstrainDevices from cgroup.conf",
+        );
+    }
 }
 
 /// The constraints that are switched on, each with its controller.

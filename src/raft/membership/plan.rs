@@ -167,7 +167,7 @@ impl View {
             return Step::Remove(*id);
         }
         if !learning.is_empty() {
-            return Step::Wait(format!("{} is still catching up", self.names(learning)));
+            return Step::Wait(format!("waiting for {} to catch up", self.names(learning)));
         }
         let leaving: Vec<u64> =
             voters.iter().copied().filter(|id| !wanted.contains_key(id)).collect();
@@ -280,7 +280,7 @@ mod tests {
         let mut view = cluster(&[1, 2, 3]);
         assert_eq!(
             steps(&mut view, &[1, 2, 3, 4]),
-            ["c4 added as learner", "c4 is still catching up"]
+            ["c4 added as learner", "waiting for c4 to catch up"]
         );
         view.caught_up.insert(4);
         view.reached.insert(4);
@@ -296,7 +296,7 @@ mod tests {
         view.reached.remove(&3);
         assert_eq!(
             steps(&mut view, &[1, 2, 4]),
-            ["c4 added as learner", "c4 is still catching up"]
+            ["c4 added as learner", "waiting for c4 to catch up"]
         );
         view.caught_up.insert(4);
         view.reached.insert(4);

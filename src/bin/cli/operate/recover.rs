@@ -45,7 +45,7 @@ pub(in crate::cli) fn recover(
         println!("{name} has the log up to index {index}.");
         if replayed.uncommitted > 0 {
             let count = replayed.uncommitted;
-            println!("Its last {count} commands may not have been committed; they are kept.");
+            println!("Its last {count} command(s) may not have been committed; they are kept.");
         }
         if replayed.dropped > 0 {
             let count = replayed.dropped;

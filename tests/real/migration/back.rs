@@ -72,7 +72,9 @@ fn a_site_goes_back_with_its_history_holds_and_dependencies() {
 
         assert_reported_as_lost(&site, lost);
         run(&alice, &format!("scancel {lost}"));
-        let [close, write, start] = &blocks(GUIDE, "Go back to slurmctld")[..] else { panic!() };
+        let [close, write, stop, start] = &blocks(GUIDE, "Go back to slurmctld")[..] else {
+            panic!()
+        };
         site.run(close, "n1");
         let finished = format!("{HISTORY} | grep -v PENDING");
         let queue = "squeue -hr -o '%i %r' | sort";
@@ -80,6 +82,7 @@ fn a_site_goes_back_with_its_history_holds_and_dependencies() {
         let kinds = format!("{array}_3 JobHeldAdmin\n{array}_4 JobHeldUser");
         assert!(holds.contains(&kinds), "{holds}");
         site.run(write, "n1");
+        site.run(stop, "n1");
         site.run(start, "n1");
 
         let without_reason = |text: &str| text.replace("job requeued in held state", "JobHeldUser");
@@ -131,8 +134,8 @@ fn holds_on_split_tasks_keep_their_kind_through_two_imports() {
         let host = run(&root, r"sed -n 's/^SlurmctldHost=\([^(]*\).*/\1/p' $SLURM_CONF");
         let from_stopped = format!("flurm migrate back --from-stopped {}", host.trim());
         site.host().run("bash", &["-c", &from_stopped]).refused();
-        let [_, write, start] = &blocks(GUIDE, "Go back to slurmctld")[..] else { panic!() };
-        let (_, set_aside) = write.split_once("mkdir").unwrap();
+        let [_, _, stop, start] = &blocks(GUIDE, "Go back to slurmctld")[..] else { panic!() };
+        let (_, set_aside) = stop.split_once("mkdir").unwrap();
         let set_aside = set_aside.replace("flurm-state", "second-state");
         site.run(&format!("systemctl stop flurmctld\n{from_stopped}\nmkdir{set_aside}"), "n1");
         site.run(start, "n1");

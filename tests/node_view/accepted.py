@@ -19,7 +19,8 @@ RENAMES = {
 
 _ANY = "[^|]*"
 _STEP_DAEMON = r"process step daemon \w+"
-_ROOT_HOOK = "hook (?:Prolog|Epilog|HealthCheckProgram|RebootProgram)"
+_IN_NODE_DAEMON = "process node daemon|hook RebootProgram"
+_ROOT_HOOK = "hook (?:Prolog|Epilog|HealthCheckProgram)"
 _NAMESPACE_HOOK = "hook (?:InitScript|CloneNSScript|CloneNSEpilog)"
 _UNKILLABLE = "hook UnkillableStepProgram"
 _TASK_EPILOG = r"hook TaskEpilog(?: \d)?"
@@ -74,8 +75,8 @@ RULES = {
     "The cgroups of daemons": (
         _rule(_STEP_DAEMON, r"cgroup \w+", f"{_JOB}|{_STEP}(?:/slurm)?", "/"),
         _rule(_STEP_DAEMON, "Cpus_allowed_list", "0", r"0-\d+"),
-        _rule("process node daemon", "cgroup unified", f"{_SCOPE}/slurmd", "/"),
-        _rule(f"process node daemon|{_STEP_DAEMON}", "cgroup unified", "/", "/system", "hybrid.*"),
+        _rule(_IN_NODE_DAEMON, "cgroup unified", f"{_SCOPE}/slurmd", "/"),
+        _rule(f"{_IN_NODE_DAEMON}|{_STEP_DAEMON}", "cgroup unified", "/", "/system", "hybrid.*"),
         _only_slurm(f"cgroup (?:{_STEP}/slurm|{_SCOPE}/(?:slurmd|system)|/system)"),
         _only_flurm("cgroup /unified/system"),
     ),
@@ -151,6 +152,12 @@ RULES = {
     ),
     "The hard `RLIMIT_RSS` of a task": (
         _rule(f"process {_ANY}", "Max resident set", r"(\d+) \1", r"\1 unlimited"),
+    ),
+    "The parent, session and output of `RebootProgram`": (
+        _rule("hook RebootProgram", "parent", "node daemon", "init"),
+        _rule("hook RebootProgram", "session", "node daemon", "itself"),
+        _rule("hook RebootProgram", "descriptor [12]", "pipe", "/site/log/node"),
+        _rule("hook RebootProgram", "variable SLURMSTEPD_OOM_ADJ", "absent", "50", "v1"),
     ),
     "The first argument of `RebootProgram`": (
         _rule("hook RebootProgram", "title", "RebootProgram", "/site/bin/RebootProgram"),

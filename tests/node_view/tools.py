@@ -35,7 +35,9 @@ def _install_nhc(root: Path) -> None:
     for helper in (root / "usr/lib/nhc").iterdir():
         helper.chmod(0o755)
     (root / "etc/nhc/nhc.conf").write_text(_CHECKS)
-    (root / "etc/default/nhc").write_text(f"LOGFILE={SITE}/log/nhc\nVERBOSE=1\n")
+    # Versions differ in the directory of the helpers, and in whether these inherit NHC_RM.
+    helpers = "HELPERDIR=/usr/lib/nhc\nexport NHC_RM=slurm\n"
+    (root / "etc/default/nhc").write_text(f"LOGFILE={SITE}/log/nhc\nVERBOSE=1\n{helpers}")
 
 
 def _start_exporter(root: Path, side: str) -> None:

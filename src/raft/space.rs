@@ -1,4 +1,4 @@
-//! Keeps the [reserve](crate::storage::reserve) filled, and removes the log when space is short.
+//! Keeps the [`reserve`] filled, and removes the log when space is short.
 
 use std::io::ErrorKind;
 use std::sync::Arc;

@@ -72,18 +72,14 @@ fn a_site_goes_back_with_its_history_holds_and_dependencies() {
 
         assert_reported_as_lost(&site, lost);
         run(&alice, &format!("scancel {lost}"));
-        let [close, write, stop, start] = &blocks(GUIDE, "Go back to slurmctld")[..] else {
-            panic!()
-        };
+        let [close, rest @ ..] = &blocks(GUIDE, "Go back to slurmctld")[..] else { panic!() };
         site.run(close, "n1");
         let finished = format!("{HISTORY} | grep -v PENDING");
         let queue = "squeue -hr -o '%i %r' | sort";
         let (history, holds) = (run(&root, &finished), run(&root, queue));
         let kinds = format!("{array}_3 JobHeldAdmin\n{array}_4 JobHeldUser");
         assert!(holds.contains(&kinds), "{holds}");
-        site.run(write, "n1");
-        site.run(stop, "n1");
-        site.run(start, "n1");
+        site.run(&rest.concat(), "n1");
 
         let without_reason = |text: &str| text.replace("job requeued in held state", "JobHeldUser");
         eventually("slurmctld has the queue", || match without_reason(&run(&root, queue)) {

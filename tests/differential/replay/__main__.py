@@ -67,7 +67,12 @@ def main() -> int:
             sites = list(pool.map(_files, map(draw_workload, names), [side] * len(names)))
         if arguments.names:
             print(*(text for files in sites for text in files.values()), sep="\n")
-        results = list(map(_replay, names, sites))
+        # A hetjob that never fits can block all jobs. `flurm whatif` refuses such an export.
+        ran = {name: it for name, it in zip(names, sites, strict=True) if _rows(it["export"])}
+        for name in (it for it in names if it not in ran):
+            print(f"{side}: {name}: no job ran")
+        results = list(map(_replay, ran, ran.values()))
+        is_good &= bool(results)
         for is_plain, percent in _WAITS_PERCENT.items():
             own = [it for it in results if draw_workload(it.name).is_plain == is_plain]
             title = f"{side}, {'plain' if is_plain else 'any'} options"

@@ -142,17 +142,19 @@ BatchOn(link) ==
      acks |-> link[1] = Origin /\ <<link[2], Origin>> \notin unread,
      age |-> "latest"]
 
+CaughtUp(read) == {b.link : b \in {r \in read : r.age = "latest"}}
+
+Aged(b, c, read, publishes) ==
+    [b EXCEPT
+        !.age = IF b \in read \/ b.link \in CaughtUp(read) THEN "applied"
+                ELSE IF publishes /\ b.link[1] = c /\ b.age = "latest" THEN "overtaken"
+                ELSE b.age,
+        !.acks = b.acks /\ ~(publishes /\ b.link[2] = c)]
+
 \* Cluster c applies the batches in `read`, and its counter moves if it `publishes`.
 Network(c, read, publishes) ==
-    LET caughtUp == {b.link : b \in {r \in read : r.age = "latest"}}
-        aged(b) ==
-            [b EXCEPT
-                !.age = IF b \in read \/ b.link \in caughtUp THEN "applied"
-                        ELSE IF publishes /\ b.link[1] = c /\ b.age = "latest" THEN "overtaken"
-                        ELSE b.age,
-                !.acks = b.acks /\ ~(publishes /\ b.link[2] = c)]
-    IN  /\ unread' = (unread \ caughtUp) \cup (IF publishes THEN LinksFrom(c) ELSE {})
-        /\ delayed' = {aged(b) : b \in delayed}
+    /\ unread' = (unread \ CaughtUp(read)) \cup (IF publishes THEN LinksFrom(c) ELSE {})
+    /\ delayed' = {Aged(b, c, read, publishes) : b \in delayed}
 
 Stamped(o) == <<o.gen, o.holder, o.cancel, o.job \in Terminal>>
 
@@ -202,13 +204,12 @@ Lose ==
 Schedule(c) ==
     /\ JobOn(c) = "pending"
     /\ IF c = Origin
-       THEN /\ OriginRuns
-            /\ origin.holder = Nobody \/ "origin-starts-granted" \in Bugs
-            /\ SetOrigin([origin EXCEPT !.job = "running", !.holder = Origin])
-       ELSE IF copy[c].stage = "offered"
-       THEN SetCopy(c, [copy[c] EXCEPT !.stage = "requested"])
-       ELSE /\ copy[c].stage = "granted" \/ "start-without-grant" \in Bugs
-            /\ SetCopy(c, [copy[c] EXCEPT !.job = "running", !.stage = "started"])
+       THEN OriginRuns /\ (origin.holder = Nobody \/ "origin-starts-granted" \in Bugs)
+       ELSE copy[c].stage \in {"offered", "granted"} \/ "start-without-grant" \in Bugs
+    \* tla-checker reports an error for a false condition in a branch that assigns variables.
+    /\ IF c = Origin THEN SetOrigin([origin EXCEPT !.job = "running", !.holder = Origin])
+       ELSE IF copy[c].stage = "offered" THEN SetCopy(c, [copy[c] EXCEPT !.stage = "requested"])
+       ELSE SetCopy(c, [copy[c] EXCEPT !.job = "running", !.stage = "started"])
 
 ReturnGrant(s) ==
     /\ copy[s].stage = "granted"

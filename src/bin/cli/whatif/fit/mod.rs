@@ -256,7 +256,9 @@ fn with_share(
                 .map(str::to_owned),
         )
     };
-    let own = share.gres.iter().map(|(name, count)| format!("{name}:{count}"));
+    let has_request = spec.requests.tres_per_node.is_some() || spec.requests.tres_per_job.is_some();
+    let own =
+        share.gres.iter().filter(|_| has_request).map(|(name, count)| format!("{name}:{count}"));
     let per_node = Vec::from_iter(own.chain(untracked(&spec.requests.tres_per_node)));
     let lists = [per_node, untracked(&spec.requests.tres_per_job)];
     [spec.requests.tres_per_node, spec.requests.tres_per_job] =

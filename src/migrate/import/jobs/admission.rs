@@ -145,8 +145,10 @@ pub(super) fn restore_requested_tres(cluster: &Cluster, saved: Saved<'_>, job: &
     }
 }
 
-/// Keeps the nodes and CPUs that slurmctld last selected for a pending job.
+/// Keeps the nodes and CPUs that slurmctld last selected for a pending job, and the billing of its last attempt.
 fn restore_estimates(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
+    let has_billing = job.restart_cnt > 0 && (0.0..f64::from(NO_VAL)).contains(&job.billable_tres);
+    spec.requests.set::<annotation::LastBilling>(has_billing.then_some(job.billable_tres));
     let nodes = Some(job.total_nodes).filter(|nodes| *nodes > 0 && *nodes != spec.size.nodes_min);
     spec.requests.set::<annotation::NodeEstimate>(nodes);
     spec.requests.mark::<annotation::Unselected>(job.total_nodes == 0);

@@ -243,3 +243,16 @@ fn basic_priorities_are_kept_and_new_jobs_queue_behind_them() {
         assert_eq!(job(&cluster, 22).priority, 8_789);
     });
 }
+
+#[test]
+fn a_requeued_job_keeps_the_billing_of_its_last_attempt() {
+    for (restarts, expected) in [(0, None), (1, Some(2.0))] {
+        let change = |state: &mut JobState, _| {
+            let held = record(state, HELD);
+            (held.restart_cnt, held.billable_tres) = (restarts, 2.0);
+        };
+        each_variant(("", ""), change, |converted, _| {
+            assert_eq!(job(&converted.cluster, HELD).last_billing(), expected);
+        });
+    }
+}

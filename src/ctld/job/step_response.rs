@@ -74,12 +74,14 @@ impl ViewContext<'_> {
         }
     }
 
-    /// The CPUs per task on each node of a step: those of its GPUs, or else the job's.
+    /// The CPUs per task on each node of a step: those of its GPUs, its own, or else the job's.
     fn implied_cpus(&self, job: &Job, step: &Step) -> Runs<u16> {
         let details = self.cluster.step_details(job.id, step.number);
         let of_gpus = |nth: usize| details?.cpus_per_task.get(nth).copied();
-        let of_job = job.spec.size.cpus_per_task.unwrap_or(1);
-        Runs::of((0..step.parts.len()).map(|nth| of_gpus(nth).unwrap_or(of_job)))
+        let mut per_task = step.spec.asked.per_task.iter().flat_map(|list| list.split(','));
+        let own = per_task.find_map(|it| it.strip_prefix("cpu:")?.parse().ok());
+        let each = own.or(job.spec.size.cpus_per_task).unwrap_or(1);
+        Runs::of((0..step.parts.len()).map(|nth| of_gpus(nth).unwrap_or(each)))
     }
 
     /// Builds the unsigned sbcast credential for the nodes of a job or step. It expires at the time

@@ -19,16 +19,16 @@ fn check(cases: &[(&str, String, &str)]) {
 }
 
 fn check_with(release: Release, cases: &[(&str, String, &str)]) {
-    check_on("CR_Core_Memory", release, cases);
+    check_on(&["SelectTypeParameters=CR_Core_Memory"], release, cases);
 }
 
-fn check_on(selection: &str, release: Release, cases: &[(&str, String, &str)]) {
+fn check_on(settings: &[&str], release: Release, cases: &[(&str, String, &str)]) {
     let node =
         "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2 Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
     let shape = ClusterSpec::small()
         .cpus(16)
         .node_words(node)
-        .line(format!("SelectTypeParameters={selection}"))
+        .line(settings.join("\n"))
         .line("GresTypes=gpu,craynet");
     let test = |cluster: &Cluster, client: &Client| {
         for (options, script, expected) in cases {
@@ -125,7 +125,18 @@ fn steps_of_22_05_do_not_inherit_the_default_of_one_task_per_core() {
     let show =
         "srun -n1 -c1 sh -c 'scontrol -o show step $SLURM_JOB_ID.0' | grep -ow 'CPUs=[0-9]*'";
     let cases = [("-N1 -n1 -c2", show.to_owned(), "CPUs=1")];
-    check_on("CR_Core_Memory,CR_ONE_TASK_PER_CORE", Release::V22_05, &cases);
+    check_on(
+        &["SelectTypeParameters=CR_Core_Memory,CR_ONE_TASK_PER_CORE"],
+        Release::V22_05,
+        &cases,
+    );
+}
+
+#[test]
+fn steps_of_22_05_keep_the_cpus_per_task_that_a_memory_limit_has_raised() {
+    let cases = [("-N1 -n1 -c1 --mem=400", "srun printenv SLURM_CPUS_PER_TASK".to_owned(), "1")];
+    let settings = ["SelectTypeParameters=CR_Core_Memory", "MaxMemPerCPU=100"];
+    check_on(&settings, Release::V22_05, &cases);
 }
 
 #[test]

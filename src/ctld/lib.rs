@@ -76,7 +76,7 @@ pub use node::gres::found_in as gres_found_in;
 pub use node::health_check::{checks_at_start, is_cycled, nodes_to_check};
 pub use node::inventory::{Inventory, NodeSummary, PartitionDemand};
 pub use node::power::{ResumedFor, is_for_run};
-pub use node::topology::{address_of, has_switches, topology};
+pub use node::topology::{address_in, address_of, has_switches, topology};
 pub use node::topology_config::show_config as show_topology_config;
 pub use node::topology_names;
 pub use node_liveness::NodeLiveness;

@@ -18,7 +18,6 @@ use flurm_conf::{
     FlurmDetails, GresConf, HelpersConf, JobContainerConf, Loader, MpiConf, OciConf, ResourcesConf,
     Topologies,
 };
-use flurm_model::Topology;
 use flurm_rt::{Env, Fs};
 
 /// Maximum files read per configuration, including includes.
@@ -306,16 +305,6 @@ pub(crate) async fn read_topologies<E: Env>(
         false => Topologies::parse_conf(load, root, conf),
     };
     read(env, &path, Some(conf), &TOPOLOGIES, parse).await
-}
-
-/// Reads the default topology.
-pub(crate) async fn read_topology<E: Env>(
-    env: &E,
-    conf_path: &Path,
-    conf: &Arc<Conf>,
-) -> Result<Topology, ConfError> {
-    let all = read_topologies(env, conf_path, conf).await?;
-    Ok(flurm_ctld::topology(conf, &all.cluster_default().conf))
 }
 
 /// Whether an optional file exists. Other open errors propagate, so that a permission or disk

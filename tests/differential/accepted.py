@@ -120,11 +120,13 @@ def _srun_rejects_tasks_per_gpu(seen: Evidence) -> bool:
 
 
 def _reason_of_job_that_fits_no_block(seen: Evidence) -> bool:
+    actual, expected = seen.difference.actual, seen.difference.expected
+    is_reworded = actual in _NO_BLOCK and all(it == _NO_BLOCK[-1] for it in expected)
     return (
         any(line.startswith("BlockName=") for line in seen.case.cluster.topology)
         and seen.kind == "job-view.Reason"
-        and seen.difference.actual == "Resources"
-        and all(it in _NO_BLOCK for it in seen.difference.expected)
+        and (actual == "Resources" or is_reworded)
+        and all(it in _NO_BLOCK for it in expected)
     )
 
 

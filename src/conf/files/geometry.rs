@@ -71,6 +71,12 @@ impl Geometry {
 }
 
 impl Torus {
+    /// The coordinates of the cell at this position in `cells`.
+    pub fn coordinates(&self, cell: usize) -> [usize; 3] {
+        let [x, y, _] = self.dims.map(usize::from);
+        [cell % x, cell / x % y, cell / x / y]
+    }
+
     /// Its nodes, in the order of the cells.
     pub fn nodes(&self) -> impl Iterator<Item = &str> {
         self.cells.iter().filter_map(Option::as_deref)

@@ -163,6 +163,21 @@ pub fn address_of(topology: &Topology, node: &str) -> (String, String) {
     (address + node, pattern + "node")
 }
 
+/// Like [`address_of`] for rings and tori. `None` if the node is in none.
+pub fn address_in(geometry: &Geometry, node: &str) -> Option<(String, String)> {
+    if let Geometry::Tori(tori) = geometry {
+        return tori.iter().find_map(|torus| {
+            let cell = torus.cells.iter().position(|it| it.as_deref() == Some(node))?;
+            let [x, y, z] = torus.coordinates(cell);
+            Some((format!("{}:{x}:{y}:{z}.{node}", torus.name), "torus:x:y:z.node".into()))
+        });
+    }
+    geometry.units().into_iter().find_map(|(ring, nodes)| {
+        let position = nodes.iter().position(|it| *it == node)?;
+        Some((format!("{ring}:{position}.{node}"), "ring:position.node".into()))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

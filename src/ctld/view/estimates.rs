@@ -39,7 +39,9 @@ impl StartEstimates {
     /// Gives Slurm's description to [`flurm_sched::FullPass::without_topology_unit`].
     pub fn describe_topology_misfits(&mut self, jobs: &[JobId], cluster: &Cluster) {
         for job in jobs.iter().filter_map(|id| cluster.job(*id)) {
-            let has_segments = job.spec.requests.segment > 0;
+            let fabric = cluster.fabrics().of_partition(&job.partition);
+            let has_segments = fabric.is_some_and(|it| it.has_blocks())
+                && (1..job.spec.size.nodes_min).contains(&job.spec.requests.segment.into());
             let suffix = if has_segments { " for segment" } else { "" };
             let text = || format!("No suitable topology unit found{suffix}");
             self.sentences.entry(job.id).or_insert_with(text);

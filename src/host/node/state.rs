@@ -25,7 +25,7 @@ use crate::admin::Executable;
 use crate::admin::admission::Admission;
 use crate::auth::keyring::KeyFiles;
 use crate::auth::settings::{Kind, ProcessIdentity, Role};
-use crate::conf_files::read_topology;
+use crate::conf_files::read_topologies;
 use crate::drain::Drain;
 use crate::log_control::{LogControl, LogLevels};
 use crate::node::boot::{self, Boot};
@@ -200,8 +200,12 @@ async fn address_of<E: Env>(
     conf: &Arc<Conf>,
     node: &NodeConf,
 ) -> Result<NodeAddress, NodeError> {
-    let topology = read_topology(env, conf_path, conf).await?;
-    let (names, pattern) = flurm_ctld::address_of(&topology, &node.name);
+    let all = read_topologies(env, conf_path, conf).await?;
+    let default = all.cluster_default();
+    let in_unit = default.geometry.as_ref().and_then(|it| flurm_ctld::address_in(it, &node.name));
+    let (names, pattern) = in_unit.unwrap_or_else(|| {
+        flurm_ctld::address_of(&flurm_ctld::topology(conf, &default.conf), &node.name)
+    });
     Ok(NodeAddress { names, pattern })
 }
 

@@ -38,7 +38,7 @@ impl NodeGroups {
                 let cells = Vec::from_iter(torus.cells.iter().map(|it| index_of(it.as_deref()?)));
                 let size = torus.dims.map(usize::from);
                 for (nth, node) in cells.iter().enumerate() {
-                    let at = [nth % size[0], nth / size[0] % size[1], nth / size[0] / size[1]];
+                    let at = torus.coordinates(nth);
                     all.cells.extend(node.map(|node| (node, Cell { at, size })));
                 }
                 for (at, placement) in torus.placements.iter().enumerate() {

@@ -20,6 +20,14 @@ fn arc_start(used: &BTreeSet<usize>, size: usize) -> usize {
     gaps.min_by_key(|(gap, _)| std::cmp::Reverse(*gap)).map_or(0, |(_, at)| at)
 }
 
+/// Like [`arc_start`] for a torus, where Slurm wraps around only if `used` has wide gaps.
+fn box_start(used: &BTreeSet<usize>, size: usize) -> usize {
+    match used.first().zip(used.last()) {
+        Some((first, last)) if 2 * (last - first) < size + used.len() => *first,
+        _ => arc_start(used, size),
+    }
+}
+
 /// Interleaves the bits of the coordinates, so that nodes with close numbers are close in the torus.
 fn z_order(at: [usize; 3]) -> u64 {
     let bit = |nth: usize| ((at[nth % 3] as u64 >> (nth / 3)) & 1) << nth;
@@ -50,8 +58,9 @@ impl Cluster {
                 _ = used.entry((leaf, axis, size[axis])).or_default().insert(at[axis])
             });
         }
+        let start = if groups.is_ring() { arc_start } else { box_start };
         let starts: BTreeMap<_, _> =
-            used.iter().map(|(key, all)| (*key, arc_start(all, key.2))).collect();
+            used.iter().map(|(key, all)| (*key, start(all, key.2))).collect();
         let position = |(leaf, Cell { at, size }): (usize, Cell)| {
             z_order([0, 1, 2].map(|axis| {
                 (at[axis] + size[axis] - starts[&(leaf, axis, size[axis])]) % size[axis]
@@ -71,6 +80,13 @@ mod tests {
             [(&[1, 2][..], 1), (&[0, 5], 5), (&[0, 1, 4, 5], 4), (&[0, 3], 0), (&[4], 4)]
         {
             assert_eq!(arc_start(&used.iter().copied().collect(), 6), start, "{used:?}");
+        }
+    }
+
+    #[test]
+    fn a_box_wraps_around_only_across_a_wide_gap() {
+        for (used, size, start) in [([0, 2], 3, 0), ([0, 3], 4, 3), ([0, 5], 6, 5)] {
+            assert_eq!(box_start(&used.into(), size), start, "{used:?} of {size}");
         }
     }
 

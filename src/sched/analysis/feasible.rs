@@ -208,11 +208,7 @@ fn relaxed(partition: &PartitionView) -> flurm_model::PartitionConf {
 
 /// Why a demand can never be met.
 fn never(demand: &Demand, snapshot: &Snapshot, partition: &PartitionView) -> Refusal {
-    let segment = demand.near.as_ref().map_or(0, |near| near.segment);
-    let is_split = (1..demand.nodes_min).contains(&segment);
-    let is_partly_named = (1..demand.nodes_min as usize).contains(&demand.required.len());
-    if is_split && (is_partly_named || !demand.nodes_min.is_multiple_of(segment)) {
-        let text = format!("the job's nodes cannot be divided into segments of {segment}");
+    if let Some(text) = demand.near.as_ref().and_then(|near| near.misfit(demand)) {
         return Refusal::new(Errno::RequestedTopoConfigUnavailable, text);
     }
     let demand = demand.fenced(&Arc::new(partition.closed_when_idle.clone()));

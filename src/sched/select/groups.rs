@@ -1,5 +1,6 @@
 //! Placement in rings and tori, where a job or each of its segments gets one group of adjacent nodes.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::work;
@@ -9,6 +10,7 @@ use crate::NodeView;
 use crate::backfill::timeline::Placed;
 use crate::select::demand::Demand;
 use crate::select::place::{place_anywhere, units_at};
+use crate::select::switches::Near;
 
 /// Most selections whose CPUs or GRES turn out too few. After each, the poorest node is left out.
 const ATTEMPTS_MAX: usize = 16;
@@ -16,19 +18,20 @@ const ATTEMPTS_MAX: usize = 16;
 /// The positions of the nodes that have room for the job, by index.
 type Open = BTreeMap<u32, usize>;
 
-/// Places a job on its minimum number of nodes. `segment` is 0 if it has no segments.
+/// Places a job on its minimum number of nodes.
 pub(super) fn place(
-    (demand, segment): (&Demand, u32),
+    (demand, near): (&Demand, &Near),
     (fabric, groups): (&Fabric, &NodeGroups),
     nodes: &[NodeView],
     candidates: &[usize],
 ) -> Option<Placed> {
     let count = demand.nodes_min as usize;
-    let size = Some(segment as usize).filter(|size| (1..=count).contains(size)).unwrap_or(count);
+    let segment = Some(near.segment as usize).filter(|size| (1..=count).contains(size));
+    let size = segment.unwrap_or(count);
     let mut plain = demand.clone();
     (plain.near, plain.nodes_wanted, plain.nodes_max) = (None, demand.nodes_min, demand.nodes_min);
-    // As in Slurm, a job that is limited to one node takes any.
-    if demand.nodes_max == 1 {
+    // As in Slurm, a job that is limited to one node takes any node of a ring.
+    if demand.nodes_max == 1 && groups.is_ring() {
         return place_anywhere(&plain, nodes, candidates);
     }
     let is_required = |at: &usize| demand.required.contains(&nodes[*at].name);
@@ -45,6 +48,8 @@ pub(super) fn place(
     for _ in 0..ATTEMPTS_MAX {
         let search = Search { fabric, groups, nodes, size, required: &required };
         let mut chosen = search.choose(open.clone(), count / size)?;
+        plain.near.get_or_insert_with(|| near.clone()).group =
+            chosen.iter().map(|at| nodes[*at].index).collect();
         chosen.sort_by_key(|at| (nodes[*at].weight, *at));
         if let Some(placed) = place_anywhere(&plain, nodes, &chosen) {
             return Some(placed);
@@ -66,7 +71,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// The positions of the nodes of the best `count` groups.
+    /// The positions of the nodes of the best `count` groups, in the order in which they get CPUs.
     fn choose(&self, mut open: Open, count: usize) -> Option<Vec<usize>> {
         let mut by_unit = BTreeMap::<usize, Vec<&NodeGroup>>::new();
         for group in self.groups.of_size(self.size) {
@@ -81,11 +86,19 @@ impl Search<'_> {
             work::count(best.len() / 8);
             let rank =
                 |(unit, (weight, _)): &(&usize, &(u32, _))| (*weight, self.idle(**unit, &open));
-            let unit = *best.iter().min_by_key(rank)?.0;
+            let (rank, unit) = best.iter().map(|it| (rank(&it), *it.0)).min()?;
             let (_, group) = best.remove(&unit)?;
-            chosen.extend(group.nodes.iter().filter_map(|index| open.remove(index)));
-            stale.extend((!self.groups.is_ring()).then_some(unit));
+            let mut own = Vec::from_iter(group.nodes.iter().filter_map(|index| open.remove(index)));
+            if !self.groups.is_ring() {
+                own.sort_unstable();
+                stale.push(unit);
+            }
+            chosen.push((rank, own));
         }
+        if self.groups.is_ring() {
+            chosen.sort_by_key(|(rank, _)| Reverse(*rank));
+        }
+        let chosen = Vec::from_iter(chosen.into_iter().flat_map(|(_, own)| own));
         // Rings may share nodes.
         (chosen.len() == count * self.size).then_some(chosen)
     }

@@ -27,11 +27,13 @@ pub(crate) struct Near {
     flags: u64,
     /// It shares no base block (`--exclusive=topo`).
     is_exclusive: bool,
+    /// See [`Locality::group`]. It is set only within a placement.
+    pub(super) group: Vec<u32>,
 }
 
 impl Near {
-    /// Whether the topology consists of blocks, rings or tori.
-    pub(crate) fn has_units(&self) -> bool {
+    /// Whether the topology consists of blocks, rings or tori, where a job waits for nodes that are close enough.
+    pub(crate) fn is_strict(&self) -> bool {
         self.fabric.has_blocks() || self.fabric.groups().is_some()
     }
 
@@ -48,12 +50,45 @@ impl Near {
             },
             flags: spec.requests.bitflags & (SPREAD_SEGMENTS | CONSOLIDATE_SEGMENTS),
             is_exclusive: fabrics.exclusive_for(spec, partition).is_some(),
+            group: Vec::new(),
         })
     }
 
-    /// Whether a job waits for nodes that are close enough, as in all topologies but a tree.
-    pub(crate) fn is_strict(&self) -> bool {
-        self.fabric.has_blocks() || self.fabric.groups().is_some()
+    /// The candidates that the job may use: with `--exclusive=topo`, those in base blocks without a job.
+    pub(crate) fn open_among(&self, nodes: &[NodeView], candidates: &[usize]) -> Vec<usize> {
+        let fabric = &self.fabric;
+        // A snapshot leaves out only full nodes.
+        let is_idle = |index: &u32| position(nodes, *index).is_some_and(|at| nodes[at].jobs == 0);
+        let mut known = BTreeMap::new();
+        let mut is_in_idle_block = |at: usize| {
+            let Some(leaf) = fabric.leaf_of(nodes[at].index) else { return false };
+            *known.entry(leaf).or_insert_with(|| fabric.nodes_of(leaf).iter().all(is_idle))
+        };
+        candidates
+            .iter()
+            .copied()
+            .filter(|at| !self.is_exclusive || is_in_idle_block(*at))
+            .collect()
+    }
+
+    /// Why the topology has no place for `demand`, however many nodes are free.
+    pub(crate) fn misfit(&self, demand: &Demand) -> Option<String> {
+        let (count, segment) = (demand.nodes_min, self.segment);
+        let is_split = (1..count).contains(&segment);
+        let is_partly_named = (1..count as usize).contains(&demand.required.len());
+        if is_split && (is_partly_named || !count.is_multiple_of(segment)) {
+            return Some(format!("the job's nodes cannot be divided into segments of {segment}"));
+        }
+        let (groups, size) = (self.fabric.groups()?, if is_split { segment } else { count });
+        match groups.is_ring() {
+            true => {
+                is_partly_named.then(|| "a job in a ring names all of its nodes, or none".into())
+            }
+            false => {
+                let text = || format!("no placement of a torus has a node count of {size}");
+                groups.of_size(size as usize).is_empty().then(text)
+            }
+        }
     }
 
     pub(crate) fn locality(&self) -> Locality<'_> {
@@ -61,6 +96,7 @@ impl Near {
         locality.segment = self.segment;
         locality.spreads_segments = self.flags & SPREAD_SEGMENTS != 0;
         locality.consolidates_segments = self.flags & CONSOLIDATE_SEGMENTS != 0;
+        locality.group = &self.group;
         locality
     }
 
@@ -96,17 +132,12 @@ pub(crate) fn place(
     candidates: &[usize],
 ) -> Option<Placed> {
     if let Some(groups) = near.fabric.groups() {
-        return super::groups::place(
-            (demand, near.segment),
-            (&near.fabric, groups),
-            nodes,
-            candidates,
-        );
+        return super::groups::place((demand, near), (&near.fabric, groups), nodes, candidates);
     }
     let placed = if near.is_strict() && !demand.tasks_on.is_empty() {
         None
     } else if near.is_exclusive && !demand.is_test {
-        place_in_idle_blocks(demand, &near.fabric, nodes, candidates)
+        place_in_idle_blocks(demand, near, nodes, candidates)
     } else {
         place_on_few_leaves(demand, &near.fabric, nodes, candidates)
     };
@@ -121,20 +152,12 @@ pub(crate) fn position(nodes: &[NodeView], index: u32) -> Option<usize> {
 /// Places a job in base blocks without another. Its first share names their nodes.
 fn place_in_idle_blocks(
     demand: &Demand,
-    fabric: &Fabric,
+    near: &Near,
     nodes: &[NodeView],
     candidates: &[usize],
 ) -> Option<Placed> {
-    // A snapshot leaves out only full nodes.
-    let is_idle = |index: &u32| position(nodes, *index).is_some_and(|at| nodes[at].jobs == 0);
-    let mut known = BTreeMap::new();
-    let mut open = candidates.to_vec();
-    open.retain(|at| {
-        let Some(leaf) = fabric.leaf_of(nodes[*at].index) else { return false };
-        *known.entry(leaf).or_insert_with(|| fabric.nodes_of(leaf).iter().all(is_idle))
-    });
-    let mut placed = place_anywhere(demand, nodes, &open)?;
-    let closed = fabric.whole_leaves(placed.iter().map(|(at, _)| nodes[*at].index));
+    let mut placed = place_anywhere(demand, nodes, &near.open_among(nodes, candidates))?;
+    let closed = near.fabric.whole_leaves(placed.iter().map(|(at, _)| nodes[*at].index));
     placed.first_mut()?.1.closes =
         closed.into_iter().filter_map(|it| position(nodes, it)).collect();
     Some(placed)

@@ -110,6 +110,9 @@ class AcceptedTest(unittest.TestCase):
 
         no_unit = "No_suitable_topology_unit_found"
         self.assertEqual(of("Resources", no_unit), {"fits-no-block"})
+        self.assertEqual(of(no_unit, "Insufficient_resources_in_topology_unit"), {"fits-no-block"})
+        self.assertEqual(of(no_unit, "Resources"), NEW)
+        self.assertEqual(of(f"{no_unit}_for_segment", no_unit), NEW)
         self.assertEqual(of("Priority", no_unit), NEW)
         self.assertEqual(of("Resources", "BadConstraints"), NEW)
         self.assertEqual(of("Resources", no_unit, "SwitchName=s0 Nodes=n1"), NEW)

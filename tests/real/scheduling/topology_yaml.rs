@@ -87,6 +87,28 @@ fn the_default_topology_places_jobs_and_all_are_shown() {
 }
 
 #[test]
+fn a_job_gets_the_address_of_its_node_in_a_ring_or_a_torus() {
+    if against_slurm() && slurm_release() != Release::V26_05 {
+        return skip("needs a newer release of Slurm");
+    }
+    let ring = "ring: {rings: [{ring: r, nodes: 'n2,n1'}]}";
+    let torus = "torus3d: {toruses: [{name: pod, nodes: 'n2,n1', dims: {x: 1, y: 2, z: 1}, \
+                 placements: [{dims: {x: 1, y: 2, z: 1}}]}]}";
+    for (topology, expected) in
+        [(ring, "r:1.n1 ring:position.node\n"), (torus, "pod:0:1:0.n1 torus:x:y:z.node\n")]
+    {
+        let cluster = Cluster::prepared(&ClusterSpec::small().nodes(2), |dir| {
+            let text = format!("- {{topology: t, cluster_default: true, {topology}}}\n");
+            std::fs::write(dir.join("topology.yaml"), text).unwrap();
+        });
+        let client = alice(&cluster).release(Release::V26_05);
+        let script = "echo $SLURM_TOPOLOGY_ADDR $SLURM_TOPOLOGY_ADDR_PATTERN";
+        ended(&client, client.sbatch(&["-N2", "-o", "where"], script));
+        assert_eq!(std::fs::read_to_string(cluster.work().join("where")).unwrap(), expected);
+    }
+}
+
+#[test]
 fn older_clients_see_the_topology_if_they_can_decode_it() {
     if against_slurm() {
         return skip("Slurm does not serve clients that old");

@@ -1,4 +1,4 @@
-//! Types and helpers shared by tree and block selection.
+//! Types and helpers shared by the selections in a topology.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,8 @@ pub struct Locality<'f> {
     pub spreads_segments: bool,
     /// `--consolidate-segments`.
     pub consolidates_segments: bool,
+    /// In rings and tori, the indexes of the job's nodes, segment by segment.
+    pub group: &'f [u32],
 }
 
 /// Why an attempt has failed.
@@ -39,7 +41,13 @@ pub(super) type ByLeaf<T> = BTreeMap<usize, Vec<T>>;
 impl<'f> Locality<'f> {
     /// A job without segments.
     pub const fn new(fabric: &'f Fabric) -> Self {
-        Self { fabric, segment: 0, spreads_segments: false, consolidates_segments: false }
+        Self {
+            fabric,
+            segment: 0,
+            spreads_segments: false,
+            consolidates_segments: false,
+            group: &[],
+        }
     }
 
     /// Selects among the offers at `open`, and returns those taken.
@@ -48,6 +56,15 @@ impl<'f> Locality<'f> {
         mut selection: Selection<'_>,
         open: &[usize],
     ) -> Result<Vec<usize>, Failure> {
+        if let Some(groups) = self.fabric.groups() {
+            let offers: BTreeMap<u32, usize> =
+                open.iter().map(|at| (selection.offers[*at].node.index, *at)).collect();
+            let group: Option<Vec<usize>> =
+                self.group.iter().map(|index| offers.get(index).copied()).collect();
+            // The segments of a job in rings share its CPUs.
+            let segment = if groups.is_ring() { 0 } else { self.segment as usize };
+            return group.and_then(|all| selection.take_all(&all, segment)).ok_or(Failure::Unlucky);
+        }
         let mut by_leaf = ByLeaf::new();
         for at in open {
             let node = &selection.offers[*at].node;

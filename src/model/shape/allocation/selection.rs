@@ -83,6 +83,22 @@ impl<'s> Selection<'s> {
         }
     }
 
+    /// Takes `offers` in order. Each segment, if `segment` is not 0, has the budget of the whole job.
+    pub(super) fn take_all(mut self, offers: &[usize], segment: usize) -> Option<Vec<usize>> {
+        let size = if (1..offers.len()).contains(&segment) { segment } else { offers.len().max(1) };
+        let budgets = (self.cpu_budget, self.task_budget);
+        for (nth, own) in offers.chunks(size).enumerate() {
+            self.aim_at_segment((nth + 1, offers.len().div_ceil(size)), size);
+            (self.cpu_budget, self.task_budget) = budgets;
+            for at in own {
+                let cpus = self.evaluate(*at);
+                self.take(*at, cpus).then_some(())?;
+            }
+            self.suffices().then_some(())?;
+        }
+        self.finish()
+    }
+
     fn nodes_until(&self, count: u32) -> usize {
         (count as usize).saturating_sub(self.taken.len())
     }

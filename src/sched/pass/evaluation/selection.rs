@@ -233,10 +233,14 @@ impl<'p> Evaluator<'p, '_> {
         suitable: &[usize],
         available: &[bool],
     ) -> bool {
-        if !entry.demand.near.as_ref().is_some_and(|near| near.has_units()) {
+        // Slurm has no description for a job that names nodes and may share them.
+        let is_described = entry.demand.required.is_empty() || entry.demand.needs.whole_node;
+        let Some(near) = entry.demand.near.as_ref().filter(|it| it.is_strict() && is_described)
+        else {
             return false;
-        }
-        let mut allowed = within(&self.pass.nodes, bounds, suitable).into_owned();
+        };
+        let mut allowed =
+            near.open_among(&self.pass.nodes, &within(&self.pass.nodes, bounds, suitable));
         allowed.retain(|at| available[*at]);
         let mut plain = entry.demand.clone();
         plain.near = None;

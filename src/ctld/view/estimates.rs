@@ -39,12 +39,14 @@ impl StartEstimates {
     /// Gives Slurm's description to [`flurm_sched::FullPass::without_topology_unit`].
     pub fn describe_topology_misfits(&mut self, jobs: &[JobId], cluster: &Cluster) {
         for job in jobs.iter().filter_map(|id| cluster.job(*id)) {
-            let fabric = cluster.fabrics().of_partition(&job.partition);
-            let has_segments = fabric.is_some_and(|it| it.has_blocks())
-                && (1..job.spec.size.nodes_min).contains(&job.spec.requests.segment.into());
-            let suffix = if has_segments { " for segment" } else { "" };
-            let text = || format!("No suitable topology unit found{suffix}");
-            self.sentences.entry(job.id).or_insert_with(text);
+            let Some(fabric) = cluster.fabrics().of_partition(&job.partition) else { continue };
+            let is_split = (1..job.spec.size.nodes_min).contains(&job.spec.requests.segment.into());
+            let text = match (fabric.has_blocks(), fabric.groups()) {
+                (true, _) if is_split => "No suitable topology unit found for segment",
+                (false, None) => "Insufficient resources in topology unit",
+                _ => "No suitable topology unit found",
+            };
+            self.sentences.entry(job.id).or_insert_with(|| text.to_owned());
         }
     }
 

@@ -37,7 +37,7 @@ pub struct FullPass {
     /// Jobs with the reason `Resources` for which too few nodes are in service, or left by the jobs
     /// of other partitions.
     pub short_of_nodes: Vec<JobId>,
-    /// Those of the first jobs for which enough nodes are free, but not within a block, ring or torus.
+    /// Those of the first jobs for which enough nodes are free, but not within a tree, block, ring or torus.
     pub without_topology_unit: Vec<JobId>,
     /// The changed estimates of the first pending jobs.
     pub evaluations: Vec<flurm_model::Evaluation>,

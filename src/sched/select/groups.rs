@@ -18,6 +18,9 @@ const ATTEMPTS_MAX: usize = 16;
 /// The positions of the nodes that have room for the job, by index.
 type Open = BTreeMap<u32, usize>;
 
+/// The groups of one size in each ring or torus.
+type ByUnit<'g> = BTreeMap<usize, Vec<&'g NodeGroup>>;
+
 /// Places a job on its minimum number of nodes.
 pub(super) fn place(
     (demand, near): (&Demand, &Near),
@@ -73,34 +76,56 @@ struct Search<'a> {
 impl Search<'_> {
     /// The positions of the nodes of the best `count` groups, in the order in which they get CPUs.
     fn choose(&self, mut open: Open, count: usize) -> Option<Vec<usize>> {
-        let mut by_unit = BTreeMap::<usize, Vec<&NodeGroup>>::new();
+        let mut by_unit = ByUnit::new();
         for group in self.groups.of_size(self.size) {
             by_unit.entry(group.unit).or_default().push(group);
         }
+        let chosen = match self.groups.is_ring() {
+            true => self.arcs(&by_unit, &open, count),
+            false => self.boxes(&by_unit, open.clone(), count)?,
+        };
+        let chosen = Vec::from_iter(chosen.iter().filter_map(|index| open.remove(index)));
+        // Rings may share nodes.
+        (chosen.len() == count * self.size).then_some(chosen)
+    }
+
+    /// The nodes of the best arc of up to `count` rings, the worst ring first. Among equal rings, a
+    /// better one replaces the earliest.
+    fn arcs(&self, rings: &ByUnit<'_>, open: &Open, count: usize) -> Vec<u32> {
+        let mut kept = BTreeMap::new();
+        for (unit, own) in rings {
+            let Some((weight, arc)) = self.best_of(own, open) else { continue };
+            let rank = Reverse((weight, self.idle(*unit, open)));
+            if kept.len() < count
+                || kept.first_key_value().is_some_and(|((worst, _), _)| *worst < rank)
+            {
+                kept.insert((rank, *unit), arc);
+            }
+            if kept.len() > count {
+                kept.pop_first();
+            }
+        }
+        kept.values().flat_map(|arc| &arc.nodes).copied().collect()
+    }
+
+    /// The nodes of `count` boxes, each the best of those that remain.
+    fn boxes(&self, tori: &ByUnit<'_>, mut open: Open, count: usize) -> Option<Vec<u32>> {
         let mut best: BTreeMap<usize, _> = BTreeMap::new();
-        let (mut stale, mut chosen) = (Vec::from_iter(by_unit.keys().copied()), Vec::new());
+        let (mut stale, mut chosen) = (Vec::from_iter(tori.keys().copied()), Vec::new());
         for _ in 0..count {
             for unit in stale.drain(..) {
-                best.extend(self.best_of(&by_unit[&unit], &open).map(|it| (unit, it)));
+                best.extend(self.best_of(&tori[&unit], &open).map(|it| (unit, it)));
             }
             work::count(best.len() / 8);
             let rank =
                 |(unit, (weight, _)): &(&usize, &(u32, _))| (*weight, self.idle(**unit, &open));
-            let (rank, unit) = best.iter().map(|it| (rank(&it), *it.0)).min()?;
+            let unit = *best.iter().min_by_key(rank)?.0;
             let (_, group) = best.remove(&unit)?;
-            let mut own = Vec::from_iter(group.nodes.iter().filter_map(|index| open.remove(index)));
-            if !self.groups.is_ring() {
-                own.sort_unstable();
-                stale.push(unit);
-            }
-            chosen.push((rank, own));
+            group.nodes.iter().for_each(|index| _ = open.remove(index));
+            chosen.extend(BTreeSet::from_iter(group.nodes.iter().copied()));
+            stale.push(unit);
         }
-        if self.groups.is_ring() {
-            chosen.sort_by_key(|(rank, _)| Reverse(*rank));
-        }
-        let chosen = Vec::from_iter(chosen.into_iter().flat_map(|(_, own)| own));
-        // Rings may share nodes.
-        (chosen.len() == count * self.size).then_some(chosen)
+        Some(chosen)
     }
 
     fn idle(&self, unit: usize, open: &Open) -> usize {

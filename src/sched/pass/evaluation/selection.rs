@@ -125,7 +125,7 @@ impl<'p> Evaluator<'p, '_> {
         Some(errno)
     }
 
-    /// Selects among `nodes` as if they were idle.
+    /// Selects among `nodes` as if they were idle. A job gives up nodes of its range for `--switches`.
     pub(super) fn test(
         &self,
         entry: &Entry<'_>,
@@ -133,7 +133,13 @@ impl<'p> Evaluator<'p, '_> {
         nodes: &[usize],
     ) -> Option<Placed> {
         let demand = demand.fenced(&entry.partition.closed_when_idle.clone().into());
-        place(&demand.as_test(), self.pass.vacant.of(self.pass.snapshot), nodes)
+        let (mut test, vacant) = (demand.as_test(), self.pass.vacant.of(self.pass.snapshot));
+        test.switches_max = demand.switches_max;
+        place(&test, vacant, nodes).or_else(|| {
+            test.switches_max.take()?;
+            test.nodes_wanted = test.nodes_min;
+            place(&test, vacant, nodes)
+        })
     }
 
     /// Places a job on free resources, or else on those that it may preempt.
@@ -225,7 +231,7 @@ impl<'p> Evaluator<'p, '_> {
         failure
     }
 
-    /// Whether a job in a block, ring or torus topology could start if any free nodes would do.
+    /// Whether only its topology, apart from `--switches`, keeps a job from the free nodes.
     fn fits_without_topology(
         &self,
         entry: &Entry<'_>,
@@ -235,16 +241,17 @@ impl<'p> Evaluator<'p, '_> {
     ) -> bool {
         // Slurm has no description for a job that names nodes and may share them.
         let is_described = entry.demand.required.is_empty() || entry.demand.needs.whole_node;
-        let Some(near) = entry.demand.near.as_ref().filter(|it| it.is_strict() && is_described)
-        else {
+        let Some(near) = entry.demand.near.as_ref().filter(|_| is_described) else {
             return false;
         };
         let mut allowed =
             near.open_among(&self.pass.nodes, &within(&self.pass.nodes, bounds, suitable));
         allowed.retain(|at| available[*at]);
         let mut plain = entry.demand.clone();
+        plain.switches_max = None;
+        let fits_in_tree = !near.is_strict() && place(&plain, &self.pass.nodes, &allowed).is_some();
         plain.near = None;
-        place(&plain, &self.pass.nodes, &allowed).is_some()
+        !fits_in_tree && place(&plain, &self.pass.nodes, &allowed).is_some()
     }
 
     /// The nodes of the partition and the job's reservation that have its features and its minimum

@@ -78,8 +78,7 @@ impl ViewContext<'_> {
     fn implied_cpus(&self, job: &Job, step: &Step) -> Runs<u16> {
         let details = self.cluster.step_details(job.id, step.number);
         let of_gpus = |nth: usize| details?.cpus_per_task.get(nth).copied();
-        let mut per_task = step.spec.asked.per_task.iter().flat_map(|list| list.split(','));
-        let own = per_task.find_map(|it| it.strip_prefix("cpu:")?.parse().ok());
+        let own = Some(step.cpus_per_task).filter(|count| *count > 0);
         let each = own.or(job.spec.size.cpus_per_task).unwrap_or(1);
         Runs::of((0..step.parts.len()).map(|nth| of_gpus(nth).unwrap_or(each)))
     }

@@ -133,9 +133,10 @@ fn steps_of_22_05_do_not_inherit_the_default_of_one_task_per_core() {
 }
 
 #[test]
-fn steps_of_22_05_keep_the_cpus_per_task_that_a_memory_limit_has_raised() {
-    let cases = [("-N1 -n1 -c1 --mem=400", "srun printenv SLURM_CPUS_PER_TASK".to_owned(), "1")];
-    let settings = ["SelectTypeParameters=CR_Core_Memory", "MaxMemPerCPU=100"];
+fn steps_of_22_05_are_bound_after_a_memory_limit_has_raised_the_cpus_per_task() {
+    let cases = [("-N1 -n1 -c1 --mem=400", "srun --cpu-bind=cores echo ran".to_owned(), "ran")];
+    let settings =
+        ["SelectTypeParameters=CR_Core_Memory", "MaxMemPerCPU=100", "TaskPlugin=task/affinity"];
     check_on(&settings, Release::V22_05, &cases);
 }
 

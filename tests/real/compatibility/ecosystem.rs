@@ -169,6 +169,8 @@ fn polls_with_many_fields_are_answered() {
 #[test]
 fn portals_and_exporters_are_answered() {
     each_release(&ClusterSpec::small(), |cluster, client| {
+        // The user has no login shell. With `NONE`, the job of a newer sbatch would be requeued and held.
+        let export = if client.of_release() == Release::V22_05 { "NONE" } else { "NIL" };
         let id = parsable(
             &client
                 .run_with_input(
@@ -185,7 +187,7 @@ fn portals_and_exporters_are_answered() {
                         "-t",
                         "00:10:00",
                         "--export",
-                        "NONE",
+                        export,
                         "-n",
                         "1",
                     ],

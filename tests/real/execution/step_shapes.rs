@@ -25,11 +25,8 @@ fn check_with(release: Release, cases: &[(&str, String, &str)]) {
 fn check_on(settings: &[&str], release: Release, cases: &[(&str, String, &str)]) {
     let node =
         "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2 Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
-    let shape = ClusterSpec::small()
-        .cpus(16)
-        .node_words(node)
-        .line(settings.join("\n"))
-        .line("GresTypes=gpu,craynet");
+    let shape = ClusterSpec::small().cpus(16).node_words(node).line("GresTypes=gpu,craynet");
+    let shape = settings.iter().fold(shape, |shape, line| shape.line(*line));
     let test = |cluster: &Cluster, client: &Client| {
         for (options, script, expected) in cases {
             let arguments: Vec<&str> = options.split(' ').chain(["sh", "-c", script]).collect();

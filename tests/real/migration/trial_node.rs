@@ -488,6 +488,11 @@ fn a_running_flurmd_follows_flurmctld_to_slurmctld_and_back() {
         assert_eq!(client.sbatch(&["-o", "/dev/null"], "exit 7"), first);
         assert_eq!(ended(&client, first).get("ExitCode"), "7:0");
 
+        // flurmctld refuses to start beside a queue that it has not imported.
+        cluster.stop("c1");
+        for file in ["state/job_state", "state/job_state.old"] {
+            _ = fs::remove_file(cluster.folder.join(file));
+        }
         cluster.switch("c1", Daemons::Flurm);
         has_text(&cluster.log("n1"), "the controller is flurmctld");
         assert_eq!(client.run("srun", &["echo", "ran"]).ok(), "ran\n");

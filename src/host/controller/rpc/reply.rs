@@ -96,6 +96,8 @@ pub(super) enum Recipient {
     User(Kind, u32),
     /// The same for a request signed with the accounting daemon's key, whose munged may be another.
     Storage(Kind, u32),
+    /// The same for a client of another cluster, whose accounting key is this cluster's own key.
+    OtherCluster(Kind, u32),
 }
 
 pub(super) async fn send<E: Env>(
@@ -118,7 +120,7 @@ pub(super) async fn send<E: Env>(
         }
     }
     let mut header = Header::new(release, response.msg_type);
-    if matches!(recipient, Recipient::Storage(..)) {
+    if matches!(recipient, Recipient::Storage(..) | Recipient::OtherCluster(..)) {
         header.flags |= flags::GLOBAL_AUTH_KEY;
     }
     let written = match &response.body {
@@ -145,7 +147,9 @@ async fn sign<E: Env>(
     let setup = controller.setup();
     let (auth, kind, reader) = match recipient {
         Recipient::Unknown => (setup.auth(), setup.auth().settings().primary, UID_ANY),
-        Recipient::User(kind, uid) => (setup.auth(), kind, uid),
+        Recipient::User(kind, uid) | Recipient::OtherCluster(kind, uid) => {
+            (setup.auth(), kind, uid)
+        }
         Recipient::Storage(kind, uid) => (setup.storage_auth(), kind, uid),
     };
     let payload = match &response.body {

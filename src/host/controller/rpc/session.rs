@@ -177,8 +177,11 @@ async fn rpc<E: Env>(
     (peer, arrived): (&Peer, Span),
 ) {
     let release = frame.header.release;
-    let is_storage_key = uses_storage_key(controller, &frame.header);
-    let signer = if is_storage_key { Recipient::Storage } else { Recipient::User };
+    let signer = match frame.header.flags & flags::GLOBAL_AUTH_KEY {
+        0 => Recipient::User,
+        _ if uses_storage_key(controller, &frame.header) => Recipient::Storage,
+        _ => Recipient::OtherCluster,
+    };
     let recipient = signer(verified.kind, verified.identity.uid);
     let slot = admission::admit(controller, frame, &verified, (peer, arrived)).await;
     let response = match &slot {

@@ -19,14 +19,17 @@ fn check(cases: &[(&str, String, &str)]) {
 }
 
 fn check_with(release: Release, cases: &[(&str, String, &str)]) {
-    check_on(&["SelectTypeParameters=CR_Core_Memory"], release, cases);
+    check_on("CR_Core_Memory", release, cases);
 }
 
-fn check_on(settings: &[&str], release: Release, cases: &[(&str, String, &str)]) {
+fn check_on(selection: &str, release: Release, cases: &[(&str, String, &str)]) {
     let node =
         "Sockets=2 CoresPerSocket=4 ThreadsPerCore=2 Gres=gpu:tesla:2,gpu:kepler:2,craynet:3";
-    let shape = ClusterSpec::small().cpus(16).node_words(node).line("GresTypes=gpu,craynet");
-    let shape = settings.iter().fold(shape, |shape, line| shape.line(*line));
+    let shape = ClusterSpec::small()
+        .cpus(16)
+        .node_words(node)
+        .line(format!("SelectTypeParameters={selection}"))
+        .line("GresTypes=gpu,craynet");
     let test = |cluster: &Cluster, client: &Client| {
         for (options, script, expected) in cases {
             let arguments: Vec<&str> = options.split(' ').chain(["sh", "-c", script]).collect();
@@ -122,19 +125,16 @@ fn steps_of_22_05_do_not_inherit_the_default_of_one_task_per_core() {
     let show =
         "srun -n1 -c1 sh -c 'scontrol -o show step $SLURM_JOB_ID.0' | grep -ow 'CPUs=[0-9]*'";
     let cases = [("-N1 -n1 -c2", show.to_owned(), "CPUs=1")];
-    check_on(
-        &["SelectTypeParameters=CR_Core_Memory,CR_ONE_TASK_PER_CORE"],
-        Release::V22_05,
-        &cases,
-    );
+    check_on("CR_Core_Memory,CR_ONE_TASK_PER_CORE", Release::V22_05, &cases);
 }
 
 #[test]
 fn steps_of_22_05_are_bound_after_a_memory_limit_has_raised_the_cpus_per_task() {
-    let cases = [("-N1 -n1 -c1 --mem=400", "srun --cpu-bind=cores echo ran".to_owned(), "ran")];
-    let settings =
-        ["SelectTypeParameters=CR_Core_Memory", "MaxMemPerCPU=100", "TaskPlugin=task/affinity"];
-    check_on(&settings, Release::V22_05, &cases);
+    let shape = ClusterSpec::small().line("MaxMemPerCPU=100").line("TaskPlugin=task/affinity");
+    with_releases(&releases(&[Release::V22_05]), Cluster::start(&shape), |_, client| {
+        let arguments = ["-n1", "-c1", "--mem=400", "srun", "--cpu-bind=cores", "echo", "ran"];
+        assert_eq!(client.run("salloc", &arguments).ok(), "ran\n");
+    });
 }
 
 #[test]

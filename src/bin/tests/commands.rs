@@ -401,6 +401,20 @@ fn hourly_jobs() -> String {
 }
 
 #[test]
+fn whatif_replays_an_exclusive_job_on_a_node_below_the_default_memory_of_its_gpus() {
+    let lines = "GresTypes=gpu\nAccountingStorageTRES=gres/gpu\nSelectTypeParameters=CR_Core_Memory\n\
+        NodeName=g1 CPUs=8 RealMemory=8000 Gres=gpu:2\nPartitionName=gpu Nodes=g1 DefMemPerGPU=6000\n";
+    let site = Site::new("whatif-gpus", 1, lines);
+    let rows = "Partition|Submit|Start|End|ReqTRES|AllocTRES|SubmitLine\n\
+        gpu|2026-01-05T00:00:00|2026-01-05T00:00:00|2026-01-05T00:03:00|cpu=1,mem=500M,node=1|\
+        cpu=8,gres/gpu=2,mem=500M,node=1|sbatch --exclusive --mem=500 job\n";
+    let record = site.0.join("past");
+    std::fs::write(&record, rows).unwrap();
+    let (_, out, err) = run(FLURM, &["whatif", record.to_str().unwrap()], Some(&site.conf()));
+    assert!(out.contains("1 of 1 jobs run"), "{out}{err}");
+}
+
+#[test]
 fn whatif_reports_groups_and_writes_names_as_text() {
     let site = Site::new("whatif", 1, "");
     let (record, page) = (site.0.join("past"), site.0.join("report.html"));

@@ -235,15 +235,6 @@ fn gres_licenses_and_constraints_are_read() {
 }
 
 #[test]
-fn gpus_that_came_with_whole_nodes_are_not_requested() {
-    for (requested, expected) in [("cpu=1", None), ("cpu=1,gres/gpu=1", Some("gres/gpu:2"))] {
-        let head = "Submit|Start|End|NNodes|ReqTRES|AllocTRES";
-        let workload = read(&format!("{head}\n{TIMES}|1|{requested}|cpu=8,gres/gpu=2,node=1\n"));
-        assert_eq!(workload.jobs[0].spec.requests.tres_per_node.as_deref(), expected);
-    }
-}
-
-#[test]
 fn dependencies_name_earlier_jobs_and_tasks() {
     let later = "2026-01-05T00:00:30|2026-01-05T00:04:00|2026-01-05T00:05:00";
     let earlier = format!("1|a|{TIMES}|1|\n2_0|b|{TIMES}|1|\n2_1|b|{TIMES}|1|\n");

@@ -240,6 +240,9 @@ fn with_share(
     size.cpus_min = count.saturating_mul(each.into());
     if share.memory_mb > 0 {
         size.memory = Some(Memory::PerNode(share.memory_mb));
+        // GPUs that came with whole nodes were not subject to `DefMemPerGPU`.
+        let has_gpus = share.gres.keys().any(|name| name.starts_with("gres/gpu"));
+        spec.requests.mem_per_tres = has_gpus.then(|| "gpu:1".to_owned());
     }
     // By default a task takes cores of all sockets in turn, and would then get all of these.
     if cluster.settings().select.unit == SelectUnit::Socket {
@@ -256,9 +259,7 @@ fn with_share(
                 .map(str::to_owned),
         )
     };
-    let has_request = spec.requests.tres_per_node.is_some() || spec.requests.tres_per_job.is_some();
-    let own =
-        share.gres.iter().filter(|_| has_request).map(|(name, count)| format!("{name}:{count}"));
+    let own = share.gres.iter().map(|(name, count)| format!("{name}:{count}"));
     let per_node = Vec::from_iter(own.chain(untracked(&spec.requests.tres_per_node)));
     let lists = [per_node, untracked(&spec.requests.tres_per_job)];
     [spec.requests.tres_per_node, spec.requests.tres_per_job] =

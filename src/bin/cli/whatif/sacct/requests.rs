@@ -94,10 +94,7 @@ fn amounts(list: &str, kind: &str) -> BTreeMap<String, u64> {
 }
 
 fn add_gres(spec: &mut JobSpec, row: &Row<'_>, line: &CommandLine<'_>) {
-    // GRES that only came with whole nodes are no request, to which a partition's defaults per GPU would apply.
-    let allocated =
-        row.get("AllocTRES").filter(|_| row.get("ReqTRES").is_none_or(|it| it.contains("gres/")));
-    let all = amounts(allocated.or(row.get("ReqTRES")).unwrap_or_default(), "gres/");
+    let all = amounts(row.get("AllocTRES").or(row.get("ReqTRES")).unwrap_or_default(), "gres/");
     // `gres/gpu` also counts the units of `gres/gpu:a100`, but not every type need be tracked.
     let of_types = |name: &str| {
         let typed = all.iter().filter(|it| it.0.split_once(':').is_some_and(|it| it.0 == name));

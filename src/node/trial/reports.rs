@@ -34,7 +34,9 @@ pub fn adapt_report(controller: &Controller, message: &Message) -> Option<Messag
         Message::RequestCancelJobStep(kill) => hide_counted_attempt(&mut kill.step_id),
         Message::RequestJobRequeue(requeue) => hide_counted_attempt(&mut requeue.job.0),
         Message::RequestJobAllocationInfo(ask) => hide_counted_attempt(&mut ask.job.0),
-        Message::RequestUpdateNode(_) | Message::RequestConfig(_) => {}
+        Message::RequestUpdateNode(_)
+        | Message::RequestNodeInfoSingle(_)
+        | Message::RequestConfig(_) => {}
         Message::RequestNodeAliasAddrs(_) if release >= Release::V23_11 => {}
         _ => return None,
     }
@@ -101,6 +103,7 @@ pub fn fit_usage(controller: &Controller, mut usage: JobAcct) -> Option<JobAcct>
 
 #[cfg(test)]
 mod tests {
+    use flurm_wire::messages::NodeInfoSingleRequest;
     use flurm_wire::records::{NodeRegistration, TresRecord};
 
     use super::*;
@@ -137,6 +140,13 @@ mod tests {
         };
         assert_eq!((sent.step_id, sent.gres_info.0), (vec![step], vec![0x26, 0, 0, 0]));
         assert_eq!(adapted(flurm_wire::Mem::default()), None);
+    }
+
+    #[test]
+    fn the_query_before_a_drain_is_sent() {
+        let query = NodeInfoSingleRequest { node_name: Some("n1".to_owned()), show_flags: 0 };
+        let query = Message::RequestNodeInfoSingle(query);
+        assert_eq!(adapt_report(&slurmctld(), &query), Some(query));
     }
 
     #[test]

@@ -282,15 +282,9 @@ pub(crate) async fn report<E: Env>(attempt: &Attempt<E>, errno: Errno) {
 pub(crate) async fn drain<E: Env>(daemon: NodeDaemon<E>, reason: &str) {
     let query =
         NodeInfoSingleRequest { node_name: Some(daemon.conf().name.clone()), show_flags: 0 };
-    let (query, controllers) =
-        (Message::RequestNodeInfoSingle(query), daemon.setup().controllers());
-    let reply = match controllers.controller().slurmctld() {
-        // The node list of an older slurmctld may be unreadable, which must not prevent the drain.
-        Some(_) => controllers.ask(&query, &mut controllers.preferred().await).await.ok(),
-        None => Some(call_with_retries(daemon.setup(), &query).await),
-    };
+    let reply = call_with_retries(daemon.setup(), &Message::RequestNodeInfoSingle(query)).await;
     let is_drained = |node: &NodeInfo| node.node_state & node_state::DRAIN != 0;
-    if !matches!(&reply, Some(Message::ResponseNodeInfo(all)) if all.nodes.iter().any(is_drained)) {
+    if !matches!(&reply, Message::ResponseNodeInfo(all) if all.nodes.iter().any(is_drained)) {
         drain_with_reason(daemon, reason).await;
     }
 }

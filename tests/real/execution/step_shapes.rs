@@ -134,6 +134,9 @@ fn steps_of_22_05_are_bound_after_a_memory_limit_has_raised_the_cpus_per_task() 
     with_releases(&releases(&[Release::V22_05]), Cluster::start(&shape), |_, client| {
         let arguments = ["-n1", "-c1", "--mem=400", "srun", "--cpu-bind=cores", "echo", "ran"];
         assert_eq!(client.run("salloc", &arguments).ok(), "ran\n");
+        // Without a task count, the step has all CPUs of the job on both 22.05 and 26.05.
+        let arguments = ["-c1", "--mem=400", "srun", "printenv", "SLURM_CPUS_ON_NODE"];
+        assert_eq!(client.run("salloc", &arguments).ok(), "4\n");
     });
 }
 

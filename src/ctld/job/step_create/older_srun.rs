@@ -58,12 +58,12 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
     // 26.05 tells srun of a raised count only if the limit has split the memory per CPU.
     let is_known =
         Some(each) == submitted || matches!(job.spec.size.memory, Some(Memory::PerCpu(_)));
+    let each = submitted.filter(|_| !is_known).unwrap_or(each);
     let applies = match spec.submit_line.is_some() && spec.submit_line == job.spec.submit_line {
         // The srun that allocated the job does not learn that a memory limit has raised its count.
         true => !own.is_empty() && is_known,
-        false => own.is_empty() && inherits(cluster, job, spec),
+        false => own.is_empty() && inherits(cluster, job, spec, each),
     };
-    let each = submitted.filter(|_| !is_known).unwrap_or(each);
     if !spec.has(step_flags::OVERCOMMIT) {
         implied.flags &= !step_flags::WHOLE;
         implied.cpus = spec.tasks.saturating_mul(each.into());
@@ -74,8 +74,8 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
     applies.then_some(implied)
 }
 
-/// Whether a step without `--cpus-per-task` takes the job's.
-fn inherits(cluster: &Cluster, job: &Job, spec: &StepSpec) -> bool {
+/// Whether a step without `--cpus-per-task` takes `each` from its job.
+fn inherits(cluster: &Cluster, job: &Job, spec: &StepSpec, each: u16) -> bool {
     let size = &job.spec.size;
     let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
     let fitting = cluster.tasks_fitting(job);
@@ -85,7 +85,7 @@ fn inherits(cluster: &Cluster, job: &Job, spec: &StepSpec) -> bool {
     let leaves_cpus = requested_tasks(&job.spec).is_none()
         && size.tasks_per_node.is_none()
         && spec.tasks as usize == shares.len()
-        && spec.tasks < fitting;
+        && (spec.tasks < fitting || Some(each) < size.cpus_per_task);
     let is_requested = job.spec.requests.bitflags & CPUS_SET != 0;
     // This srun drops a `--ntasks-per-node` that contradicts the job's task count.
     let per_node = spec.submit_line.as_deref().and_then(tasks_per_node_in);

@@ -57,6 +57,8 @@ impl Tree {
             }
             self.children.insert(place(&new), ());
             self.numbers = Arc::default();
+        } else if old.is_some_and(|old| old.lifetime.erased != new.lifetime.erased) {
+            self.numbers = Arc::default();
         }
         self.associations.insert(id, new);
     }
@@ -202,7 +204,7 @@ impl Tree {
     }
 
     /// Returns `lft` and `rgt`, the nested-set numbers of earlier releases. The newest child comes
-    /// first, as in slurmdbd.
+    /// first, as in slurmdbd, and an erased association leaves no gap.
     pub(super) fn numbers(&self, id: u32) -> (u32, u32) {
         let numbers = self.numbers.get_or_init(|| {
             let mut numbers = BTreeMap::new();
@@ -217,7 +219,8 @@ impl Tree {
                     stack.extend(self.children(id, true).map(|child| (child, None)));
                     stack[start..].sort_unstable();
                 }
-                next = next.saturating_add(1);
+                let is_listed = self.get(id).is_some_and(|it| !it.lifetime.erased);
+                next = next.saturating_add(is_listed.into());
             }
             numbers
         });

@@ -47,6 +47,20 @@ fn old_clients_get_nested_numbers_and_may_swap_an_account_with_its_child() {
 }
 
 #[test]
+fn nested_numbers_have_no_gap_after_a_removal() {
+    let mut site = Site::new();
+    site.speak(Release::V22_05);
+    site.record_job("art", "cat", 1001);
+    for user in ["cat", "bob"] {
+        site.ok(&remove_user(user));
+        let all = site.associations(AssocCond { with_deleted: 1, ..AssocCond::default() });
+        let mut numbers = Vec::from_iter(all.iter().flat_map(|it| [it.lft, it.rgt]));
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter((1..).take(2 * all.len())), "without {user}");
+    }
+}
+
+#[test]
 fn removed_association_keeps_its_id_and_loses_its_limits() {
     let mut site = Site::new();
     site.ok(&modify("phys", "bob", max_jobs(3)));

@@ -8,7 +8,7 @@ use crate::history;
 
 impl Site {
     /// Records a job of the QOS `high`, which has ended if `end` is not 0.
-    fn record_job(&mut self, account: &str, user: &str, end: i64) {
+    pub(super) fn record_job(&mut self, account: &str, user: &str, end: i64) {
         let (assoc_id, submit_time) = (self.association(account, user).id, UnixTime(1000));
         let start =
             wire::JobStart { job_id: 7, assoc_id, qos_id: 2, submit_time, ..Default::default() };

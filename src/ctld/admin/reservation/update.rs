@@ -32,6 +32,8 @@ pub(super) fn reservation(
     }
     let mut wanted = before.clone();
     put_flags(change, &mut wanted)?;
+    let text = "Reservation partition cannot be removed";
+    refuse_if(change.partition.as_deref() == Some(""), Errno::InvalidPartitionName, text)?;
     nodes::put_partition(change, cluster, &mut wanted)?;
     let has_no_nodes = amounts.nodes.map_or(wanted.nodes.is_empty(), |count| count == 0);
     refuse_if(has_no_nodes && change.licenses.as_deref() == Some(""), Errno::InvalidLicenses, "")?;

@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
-    Actor, Batch, BatchEnd, Cluster, ClusterAct, Command, Config, FORMAT_VERSION, JobBase, JobSpec,
-    Limit, Memory, NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName,
+    Actor, Batch, BatchEnd, Cluster, ClusterAct, Config, FORMAT_VERSION, JobBase, JobSpec, Limit,
+    Memory, NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName, Operation,
     PartitionConf, PartitionName, Reply, Settings, Size,
 };
 use flurm_sched::{Backlog, Policy, SampleSizes, Snapshot, plan};
@@ -41,8 +41,8 @@ fn config(nodes: usize) -> Config {
 
 fn idle(nodes: usize) -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.apply(&Command::OfCluster { at: NOW, act: ClusterAct::Finalize(FORMAT_VERSION) });
-    cluster.apply(&Command::Configure { at: NOW, config: Box::new(config(nodes)) });
+    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(NOW));
+    cluster.apply(&Operation::configure(Box::new(config(nodes))).at(NOW));
     for at in 0..nodes {
         let facts = NodeFacts {
             cpus: CPUS,
@@ -57,7 +57,9 @@ fn idle(nodes: usize) -> Cluster {
         };
         let node = NodeName::from(format!("n{at}"));
         let facts = Box::new(facts);
-        cluster.apply(&Command::NodeRegistered { at: NOW, node, facts, running: vec![] });
+        cluster.apply(
+            &Operation::NodeRegistered { node, facts, running: vec![], features: None }.at(NOW),
+        );
     }
     cluster
 }
@@ -82,7 +84,7 @@ fn submit(cluster: &mut Cluster, batch: &Batch, tasks: u32, minutes: u32) {
     };
     flurm_model::shape::request::resolve(&spec.requests, &mut spec.size).expect("the counts agree");
     let by = Actor { uid: 1_000, privileged: false };
-    let submit = Command::Submit { at: NOW, key: None, by, spec: Box::new(spec) };
+    let submit = Operation::submit(None, by, Box::new(spec)).at(NOW);
     let reply = cluster.apply(&submit).reply;
     assert!(matches!(reply, Reply::Submitted { .. }), "{reply:?}");
 }
@@ -105,7 +107,7 @@ fn fill(cluster: &mut Cluster) {
         if planned.starts.is_empty() {
             return;
         }
-        let schedule = Command::Schedule { at: NOW, starts: planned.starts, reasons: Vec::new() };
+        let schedule = Operation::schedule(planned.starts, Vec::new()).at(NOW);
         cluster.apply(&schedule);
     }
 }
@@ -125,13 +127,13 @@ fn end(cluster: &mut Cluster, at: Time, id: JobId) {
         out_of_memory: false,
         node_restarted: false,
     };
-    cluster.apply(&Command::BatchComplete { at, end: ending });
+    cluster.apply(&Operation::batch_complete(ending).at(at));
     let job = cluster.job(id).expect("it is kept for a while");
     let ends = |share: &&NodeAllocation| matches!(share.state, NodeAllocationState::Ending { .. });
     let shares = job.allocation.iter().flat_map(|all| &all.shares).filter(ends);
     let nodes: Vec<NodeName> = shares.map(|share| share.node.clone()).collect();
     for node in nodes {
-        cluster.apply(&Command::EpilogComplete { at, job: id, attempt, node, rc: 0 });
+        cluster.apply(&Operation::EpilogComplete { job: id, attempt, node, rc: 0 }.at(at));
     }
 }
 
@@ -178,8 +180,7 @@ pub(crate) fn table() {
             let planned = backlog.plan_head(now, &policy, &hints, FIRST);
             quick.push(ms(begin));
             started += planned.starts.len();
-            let schedule =
-                Command::Schedule { at: now, starts: planned.starts, reasons: Vec::new() };
+            let schedule = Operation::schedule(planned.starts, Vec::new()).at(now);
             cluster.apply(&schedule);
             fill(&mut cluster);
         }

@@ -3,10 +3,6 @@
 
 # Incremental state and debug information only slow down a build that runs once.
 export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}" CARGO_PROFILE_DEV_DEBUG=0
-# Options of rustc that run only LLVM's cheapest passes (docs/decisions/two-builds.md).
-simplify="sroa,early-cse,instsimplify,simplifycfg"
-export FLURM_LIGHT_PASSES="-Cno-prepopulate-passes -Cllvm-args=-fast-isel -Cllvm-args=-inline-threshold=75 \
--Cpasses=always-inline,function($simplify),cgscc(inline,function($simplify,memcpyopt)),globaldce"
 if clippy-driver --version > /dev/null 2>&1; then
     RUSTC_WORKSPACE_WRAPPER="$(realpath "$(dirname "${BASH_SOURCE[0]}")/rustc-wrapper")"
     export RUSTC_WORKSPACE_WRAPPER

@@ -3,7 +3,8 @@
 use flurm_base::Time;
 use flurm_dbd::replication::Cursor;
 use flurm_model::{
-    Cluster, Command, Hold, Job, Limit, NodeAllocation, NodeAllocationState, OutboxAct, Queue,
+    Cluster, Command, Hold, Job, Limit, NodeAllocation, NodeAllocationState, Operation, OutboxAct,
+    Queue,
 };
 
 use crate::preconditions::{ledger, outbox};
@@ -24,9 +25,9 @@ pub(crate) fn abandon() {
 
 /// Checks the disks for what a command that has just committed relies on.
 pub(crate) fn check_preconditions(site: usize, command: &Command) {
-    if let Command::EpilogComplete { job, attempt, node, .. } = command {
+    if let Operation::EpilogComplete { job, attempt, node, .. } = &command.operation {
         world::with(|w| ledger::check_confirmation(w, node.as_str(), *job, *attempt));
-    } else if let Command::OfOutbox { act, .. } = command
+    } else if let Operation::OfOutbox { act, .. } = &command.operation
         && let OutboxAct::Trim { queue: Queue::Accounting, epoch, through } = **act
         && let Some(cluster) = crate::cluster::current().filter(|_| site == 0)
     {
@@ -54,8 +55,8 @@ pub(crate) fn record(command: &Command, cluster: &Cluster) {
         };
         let commit = Commit {
             at,
-            decided: command.at().map_or(at, |time| history.virtual_time(time)),
-            kind: kind(command.unwrapped().split_usage().0),
+            decided: command.time().map_or(at, |time| history.virtual_time(time)),
+            kind: kind(command),
             jobs: ids.into_iter().map(|id| (id.0, job(id))).collect(),
             nodes: history.evidence.site.nodes.iter().map(|node| state(&node.name)).collect(),
             has_epilog: cluster.setting_details().has_epilog,
@@ -65,17 +66,17 @@ pub(crate) fn record(command: &Command, cluster: &Cluster) {
 }
 
 fn kind(command: &Command) -> CommitKind {
-    match command {
-        Command::Preempt { job, partition, victims, .. } => CommitKind::Preemption {
+    match &command.operation {
+        Operation::Preempt { job, partition, victims, .. } => CommitKind::Preemption {
             job: job.0,
             partition: partition.to_string(),
             victims: victims.iter().map(|(victim, _)| victim.0).collect(),
         },
-        Command::Schedule { starts, .. } | Command::ScheduleSelected { starts, .. } => {
+        Operation::Schedule { starts, .. } => {
             CommitKind::Pass { proposed: starts.iter().map(|start| start.job.0).collect() }
         }
-        Command::BatchComplete { .. } => CommitKind::ScriptEnd,
-        Command::NodeRegistered { .. } => CommitKind::Registration,
+        Operation::BatchComplete { .. } => CommitKind::ScriptEnd,
+        Operation::NodeRegistered { .. } => CommitKind::Registration,
         _ => CommitKind::Other,
     }
 }
@@ -105,7 +106,7 @@ fn status(history: &History, job: &Job) -> JobStatus {
         submit: time(job.submit),
         start: job.start.map(time),
         end: job.end.map(time),
-        grace_end: job.making_room.map(|grace| time(grace.until)),
+        grace_end: job.preempt_grace.map(|grace| time(grace.until)),
         exit_status: job.exit_status,
         shares: job.allocation.iter().flat_map(|it| &it.shares).map(share).collect(),
     }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::Span;
+use flurm_base::{BoxError, Span};
 use flurm_raft::{
     ForwardError, ForwardHandler, Leader, Member, OrderedLog, Pending, ProposeError, ReadError,
     Reply, Status, StatusWatch, Steered,
@@ -161,7 +161,7 @@ impl<E: Env> OrderedLog<E> for WatchedLog<E> {
         self.log.transfer_leadership(to)
     }
 
-    fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
+    fn may_become(&self, wanted: &[Member]) -> Result<(), BoxError> {
         self.log.may_become(wanted)
     }
 

@@ -6,7 +6,6 @@
 mod branch;
 pub mod cluster;
 mod commits;
-mod compat;
 mod deploy;
 pub mod engine;
 pub mod fault;

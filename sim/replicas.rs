@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_host::Replica;
-use flurm_model::{ClusterAct, Command};
+use flurm_model::{ClusterAct, Command, Operation};
 use flurm_raft::StateMachine;
 
 use crate::leaders::applied_by;
@@ -118,15 +118,15 @@ pub(crate) fn end(history: &History) -> Option<Violation> {
 
 /// Notes a command when the first member applies it.
 pub(crate) fn note(site: usize, position: Position, command: &Command) {
-    STATE.with_borrow_mut(|state| match command {
-        Command::OfCluster { act: ClusterAct::Checkpoint, .. } => {
+    STATE.with_borrow_mut(|state| match &command.operation {
+        Operation::OfCluster { act: ClusterAct::Checkpoint, .. } => {
             state.checkpoints.insert((site, position), None);
         }
-        Command::OfCluster { act: ClusterAct::Discard { .. }, .. } => {
+        Operation::OfCluster { act: ClusterAct::Discard { .. }, .. } => {
             state.checkpoints.insert((site, position), None);
             state.discards += 1;
         }
-        Command::Configure { .. } => state.configure = Some(command.clone()),
+        Operation::Configure { .. } => state.configure = Some(command.clone()),
         _ => {}
     });
 }
@@ -185,7 +185,7 @@ pub(crate) fn take_corruption(member: u64, replica: &Replica) -> Option<Vec<u8>>
         state.to_corrupt.take_if(|victim| *victim == member)?;
         state.configure.clone()
     })?;
-    if let Command::Configure { config, .. } = &mut command {
+    if let Operation::Configure { config, .. } = &mut command.operation {
         config.settings.job_id_max -= 1;
     }
     command.encode_for(replica.cluster()).ok()

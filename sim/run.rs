@@ -324,7 +324,7 @@ fn run_world(
 /// Creates a world without machines that records what `keep` selects.
 fn empty_world(scenario: &Scenario, seed: u64, keep: Keep, stop: Option<Break>) -> World {
     let mut world = World::new(branch::parent(seed), keep.lines);
-    world.trace.say(0, "world".to_owned(), scenario.story.trim().replace('\n', " "));
+    world.trace.say(0, "world".to_owned(), scenario.description.trim().replace('\n', " "));
     if keep.hashes {
         world.trace.keep_hashes();
     }
@@ -388,7 +388,7 @@ fn unplant() {
 }
 
 fn trouble_of(scenario: &Scenario, rng: &Rng) -> Nanos {
-    scenario.trouble_for.draw(&mut rng.child("trouble"))
+    scenario.faults_for.draw(&mut rng.child("trouble"))
 }
 
 fn plan_for(scenario: &Scenario, cluster: &Cluster, seed: u64) -> Vec<Planned> {

@@ -12,9 +12,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
-use flurm_base::{JobId, Time};
+use flurm_base::{BoxError, JobId, Time};
 use flurm_host::Replica;
-use flurm_model::{ClusterAct, Command};
+use flurm_model::{ClusterAct, Command, Operation};
 use flurm_raft::witness::{self, Carried, Visible};
 use flurm_raft::{Config, Consensus, Handshake, OrderedLog, StartError, StateMachine};
 use flurm_rt::Env;
@@ -277,7 +277,7 @@ impl<S: StateMachine> StateMachine for Noted<S> {
         bytes
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         noted_state(self.member, bytes, true);
         self.machine.write().unwrap_or_else(PoisonError::into_inner).restore(bytes)
     }
@@ -333,7 +333,7 @@ impl StateMachine for Tapped {
         bytes
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         noted_state(self.member, bytes, true);
         on_state_reset(self.member);
         replicas::note_restore(self.site, self.member);
@@ -358,7 +358,7 @@ impl Watch {
             return;
         }
         crate::commits::abandon();
-        let nothing = Command::OfCluster { at: Time(0), act: ClusterAct::Checkpoint };
+        let nothing = Operation::OfCluster { act: ClusterAct::Checkpoint }.at(Time(0));
         log.steps.after(&nothing, replica.cluster(), ScanScope::All);
         (log.epoch, log.first, self.kept) = (epoch, None, None);
     }
@@ -382,10 +382,10 @@ impl Watch {
         reach(Point::Commit, member);
         // An undecodable command has already stopped the replica.
         let Ok(command) = Command::decode(bytes) else { return };
-        replicas::note(site, position, command.unwrapped());
+        replicas::note(site, position, &command);
         log.follow_discards(index, &command);
         world::evidence::fingerprint(bytes);
-        crate::commits::check_preconditions(site, command.unwrapped().split_usage().0);
+        crate::commits::check_preconditions(site, &command);
         crate::commits::record(&command, replica.cluster());
         let look = match log.first.replace(member) == Some(member) {
             true => ScanScope::Touched,

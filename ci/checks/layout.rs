@@ -18,7 +18,7 @@ const SIM_LAYERS: [(&str, &str); 5] = [
     ("system", "cluster commits histories inspect leaders light replicas restores steps system"),
     ("workload", "branch fault workload"),
     ("oracle", "oracle reference"),
-    ("runner", "allocator build compat deploy lib main run runner scenario tests tripwires"),
+    ("runner", "allocator build deploy lib main run runner scenario tests tripwires"),
 ];
 
 /// Checks every directory.
@@ -29,9 +29,7 @@ pub fn check(files: &Files) -> Vec<Finding> {
     let owners = daemon_names(&blank::blanked(root.unwrap_or_default()));
     for (name, text) in files {
         let module = name.strip_prefix(HOST).and_then(|path| path.strip_suffix(".rs"));
-        let (Some(module), Some(text)) =
-            (module.filter(|path| !["lib", "compat"].contains(path)), text)
-        else {
+        let (Some(module), Some(text)) = (module.filter(|path| *path != "lib"), text) else {
             continue;
         };
         let module: Vec<&str> = module.trim_end_matches("/mod").split('/').collect();
@@ -45,7 +43,7 @@ pub fn check(files: &Files) -> Vec<Finding> {
     findings
 }
 
-/// A test may run a whole scenario, and any module may re-export its released names from `compat`.
+/// A test may run a whole scenario.
 fn sim_layers(files: &Files) -> Vec<Finding> {
     let layer =
         |module: &str| SIM_LAYERS.iter().position(|(_, all)| all.split(' ').any(|it| it == module));
@@ -61,7 +59,7 @@ fn sim_layers(files: &Files) -> Vec<Finding> {
         let code = blank::blanked(text);
         let code = code.split("\nmod tests {").next().unwrap_or_default();
         for (line, item) in root_items(code, module.len()) {
-            if let Some(above) = layer(item).filter(|it| *it > own && item != "compat") {
+            if let Some(above) = layer(item).filter(|it| *it > own) {
                 let (own, above) = (SIM_LAYERS[own].0, SIM_LAYERS[above].0);
                 let text = format!("the {own} layer imports `{item}` from the {above} layer");
                 findings.push(Finding::at(name, line, text));

@@ -3,7 +3,6 @@
 //! The inputs are cargo's metadata, `ci/layers.toml` and the files that git does not ignore.
 
 pub mod blank;
-pub mod errors;
 pub mod layers;
 pub mod layout;
 pub mod links;

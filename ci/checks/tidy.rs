@@ -47,7 +47,6 @@ pub fn check(files: &Files) -> Vec<Finding> {
         }
     }
     findings.extend(dependencies_explained(files));
-    findings.extend(crate::errors::check(files));
     findings.extend(crate::versions::check(files));
     findings
 }

@@ -53,7 +53,7 @@ impl Tap {
     fn apply(&mut self, cluster: &mut Cluster, command: &Command) -> Applied {
         let bytes = command.encode();
         self.is_closed = cluster.jobs_count() > JOBS_MAX
-            || cluster.nodes_count() > NODES_MAX
+            || cluster.nodes().nth(NODES_MAX).is_some()
             || bytes.len() > ENTRY_BYTES_MAX
             || self.entries.len() >= ENTRIES_MAX;
         if self.is_closed {

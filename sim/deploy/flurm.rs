@@ -190,10 +190,14 @@ pub(super) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &mut Rng) {
                 let ended = match (workload::check_ownership(place).await, consensus) {
                     (Err(reason), _) => Err(reason),
                     (Ok(()), ConsensusMode::Full) => {
-                        controller::run_as(env, options, Tap(Replicated), executable, never).await
+                        controller::run_as(env, options, Tap(Replicated), executable, never)
+                            .await
+                            .map_err(|error| error.to_string())
                     }
                     (Ok(()), ConsensusMode::Light) => {
-                        controller::run_as(env, options, Tap(Light), executable, never).await
+                        controller::run_as(env, options, Tap(Light), executable, never)
+                            .await
+                            .map_err(|error| error.to_string())
                     }
                 };
                 if let Err(reason) = &ended {
@@ -225,7 +229,9 @@ fn start_nodes(cluster: &Cluster) {
                 };
                 let executable = SimExecutable::start(place.machine, NODE);
                 let never = std::future::pending();
-                let ended = node::run_as(env, options, executable, never).await;
+                let ended = node::run_as(env, options, executable, never)
+                    .await
+                    .map_err(|error| error.to_string());
                 log_exit("flurmd", ended.inspect_err(|it| note_node_exit(place.machine, it)));
             })
         };

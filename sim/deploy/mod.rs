@@ -30,7 +30,7 @@ fn add_munged(cluster: &Cluster, machine: MachineId, key: u64) {
 }
 
 /// Starts the system of a scenario.
-pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
+pub(crate) fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
     let key = rng.child("munge key").next_u64();
     for machine in cluster.machines() {
         add_munged(cluster, machine, key);
@@ -62,7 +62,7 @@ pub fn start(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) {
 }
 
 /// Starts the clients of a scenario and returns those that the run must wait for.
-pub fn start_clients(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) -> Vec<ProcKey> {
+pub(crate) fn start_clients(scenario: &Scenario, cluster: &Rc<Cluster>, rng: &Rng) -> Vec<ProcKey> {
     match scenario.cluster.system {
         System::Log => {
             let make = |env: SimEnv, number, _uid| log::Client::new(env, number);
@@ -108,7 +108,7 @@ fn clients_with<C: ClientApi + 'static>(
     }
     let rng = rng.child("observer");
     let place = ClientIdentity { client: OBSERVER, nth: 0, of: 1, uid: 0 };
-    let observer = WorkloadSpec::observer_for(scenario.trouble_for);
+    let observer = WorkloadSpec::observer_for(scenario.faults_for);
     start_workload_client::<C>(cluster, &observer, place, &rng, make);
     working
 }
@@ -142,6 +142,6 @@ fn start_workload_client<C: ClientApi + 'static>(
 }
 
 /// Starts a replica of the bare log on every controller.
-pub fn start_log(scenario: &Scenario, cluster: &Rc<Cluster>) {
+pub(crate) fn start_log(scenario: &Scenario, cluster: &Rc<Cluster>) {
     log::start_replicas(scenario.cluster.consensus, cluster);
 }

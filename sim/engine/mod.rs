@@ -158,7 +158,3 @@ pub(crate) fn last_panic() -> String {
     let recorded = LAST_PANIC.with_borrow(Clone::clone);
     recorded.unwrap_or_else(|| "panic without a message".to_owned())
 }
-
-#[cfg(madsim)]
-#[doc(hidden)]
-pub use crate::compat::engine::*;

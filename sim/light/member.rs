@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::task::Poll;
 
-use flurm_base::Span;
+use flurm_base::{BoxError, Span};
 use flurm_raft::{
     Config, Consensus, ForwardError, ForwardHandler, Handshake, Leader, Member, OrderedLog,
     Pending, ProposeError, ReadError, Reply, StartError, StateMachine, Status, StatusWatch,
@@ -316,12 +316,12 @@ impl OrderedLog<SimEnv> for LightMember {
         .unwrap_or(false)
     }
 
-    fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
+    fn may_become(&self, wanted: &[Member]) -> Result<(), BoxError> {
         let mut ids: Vec<u64> = wanted.iter().map(|member| member.id).collect();
         ids.sort_unstable();
         match self.read_status(|status| status.voters == ids) {
             true => Ok(()),
-            false => Err("the members of a light log never change".to_owned()),
+            false => Err("the members of a light log never change".into()),
         }
     }
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use flurm_ctld::events::{Cursor, Event, EventsError, Since};
 use flurm_host::admin::events::Page;
+use flurm_query::events::{Cursor, Event, EventsError, Since};
 
 use super::{Oracle, state};
 use crate::workload::{EVENTS_READ, Reading};

@@ -58,20 +58,6 @@ pub trait Oracle {
     fn judge(history: &History) -> Result<(), (Nanos, String)>;
 }
 
-/// Released names with the present ones. A scenario that lists the former gets it in its reports.
-const ALIASES: [(&str, &str); 5] = [
-    ("over_means_gone", "no_process_after_job_end"),
-    ("room_is_made_in_time", "preemption_honours_grace_time"),
-    ("sleep_comes_last", "only_idle_nodes_power_down"),
-    ("success_comes_first", "afterok_needs_success"),
-    ("exit_code_is_told", "exit_code_is_reported"),
-];
-
-/// Whether an oracle has this name or alias.
-pub(crate) fn is_known(name: &str) -> bool {
-    NAMES.contains(&name) || ALIASES.iter().any(|(alias, _)| *alias == name)
-}
-
 macro_rules! oracles {
     ($($file:ident::$oracle:ident $(+ $other:ident)*),* $(,)?) => {
         /// Names of all oracles.
@@ -82,9 +68,6 @@ macro_rules! oracles {
         /// # Panics
         /// If the name is unknown; scenario files are validated on load.
         pub fn judge(name: &str, history: &History) -> Option<Violation> {
-            if let Some(&(oracle, present)) = ALIASES.iter().find(|(alias, _)| *alias == name) {
-                return judge(present, history).map(|violation| Violation { oracle, ..violation });
-            }
             match name {
                 $(
                     $file::$oracle::NAME => one::<$file::$oracle>(history),

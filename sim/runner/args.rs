@@ -207,7 +207,7 @@ impl Args {
             if path.is_dir() {
                 collect(path, &mut found)?;
             } else {
-                found.push(crate::scenario::renamed::locate(path));
+                found.push(path.clone());
             }
         }
         let mut scenarios = Vec::new();

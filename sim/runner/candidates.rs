@@ -204,17 +204,8 @@ fn world_settings(table: &Table, found: &mut Vec<Candidate>) {
             section(table, "world").remove(key);
         }));
     }
-    let known = [
-        "description",
-        "story",
-        "cluster",
-        "faults_for",
-        "world",
-        "workload",
-        "expect",
-        "seed",
-        "plan",
-    ];
+    let known =
+        ["description", "cluster", "faults_for", "world", "workload", "expect", "seed", "plan"];
     for key in table.keys().filter(|key| !known.contains(&key.as_str())) {
         found.push(changed(table, format!("without {key}"), |table| {
             table.remove(key);

@@ -146,15 +146,9 @@ impl Printer<'_> {
     }
 }
 
-/// Returns a command's timestamp.
-fn time_of(command: &Value) -> Option<Time> {
-    let (_, fields) = command.as_object()?.iter().next()?;
-    fields.get("at")?.as_i64().map(Time)
-}
-
 fn name_of(command: &Value) -> &str {
     let name = command.as_object().and_then(|command| command.keys().next());
-    name.map_or("?", String::as_str)
+    name.map(String::as_str).or(command.as_str()).unwrap_or("?")
 }
 
 /// State of a replay.
@@ -189,8 +183,8 @@ impl Replay<'_> {
         };
         let command = Command::decode(bytes)
             .map_err(|error| format!("entry {index} cannot be decoded by this release: {error}"))?;
-        let value = to_json(command.unwrapped())?;
-        let at = time_of(&value);
+        let value = to_json(&command.operation)?;
+        let at = command.time();
         if until.is_past(index, at) {
             return Ok(false);
         }

@@ -160,7 +160,7 @@ impl<'a> Sweep<'a> {
         scenarios: &[(PathBuf, Scenario)],
     ) -> Result<Exit, String> {
         for (path, scenario) in scenarios {
-            if self.reached.contains(mark) || !scenario.expect.seldom.contains(mark) {
+            if self.reached.contains(mark) || !scenario.expect.rarely_reached.contains(mark) {
                 continue;
             }
             let (first, seeds) = (self.first, Some(SOUGHT_SEEDS_MAX));
@@ -501,7 +501,8 @@ fn print_sweep(path: &Path, args: &Args, tally: &Tally) {
 /// no scenario lists as `rarely_reached`.
 fn marks_of(path: &Path, scenarios: &[(PathBuf, Scenario)]) -> Result<Vec<String>, String> {
     let known = marks::KNOWN.iter().map(|mark| (*mark).to_owned());
-    let is_rare = |mark: &String| scenarios.iter().any(|(_, it)| it.expect.seldom.contains(mark));
+    let is_rare =
+        |mark: &String| scenarios.iter().any(|(_, it)| it.expect.rarely_reached.contains(mark));
     match path.to_str() {
         Some("all") => Ok(known.collect()),
         Some("common") => Ok(known.filter(|mark| !is_rare(mark)).collect()),

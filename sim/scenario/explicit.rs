@@ -11,7 +11,7 @@ use crate::run::plan_of;
 use crate::world::script::span_text;
 
 /// Keys that come first in a written file, in this order.
-const FIRST_KEYS: [&str; 4] = ["description", "story", "seed", "faults_for"];
+const FIRST_KEYS: [&str; 3] = ["description", "seed", "faults_for"];
 
 /// Returns the scenario with the explicit fault plan of `seed`.
 pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
@@ -25,8 +25,6 @@ pub fn explicit(text: &str, seed: u64) -> Result<Table, String> {
     let plan = fault::to_tables(&plan, &scenario.machine_names())?;
     let seed = i64::try_from(seed).map_err(|_| format!("seed {seed} is too large for a file"))?;
     table.remove("fault");
-    // An alias must not stand beside its key.
-    table.remove("trouble_for");
     table.insert("seed".into(), Value::Integer(seed));
     table.insert("faults_for".into(), Value::String(span_text(trouble)));
     table.insert("plan".into(), Value::Array(plan.into_iter().map(Value::Table).collect()));

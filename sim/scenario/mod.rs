@@ -2,7 +2,6 @@
 
 mod explicit;
 pub(crate) mod regression;
-pub(crate) mod renamed;
 mod swarm;
 
 use std::borrow::Cow;
@@ -24,15 +23,14 @@ use crate::workload::WorkloadSpec;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Scenario {
-    /// The purpose of the scenario: key `description`, or its alias `story`.
-    #[serde(rename = "description", alias = "story")]
-    pub story: String,
+    /// The purpose of the scenario.
+    pub description: String,
     /// Cluster size and configuration.
     #[serde(default)]
     pub cluster: ClusterSpec,
-    /// Length of the fault phase, after which the cluster is healed: key `faults_for`.
-    #[serde(rename = "faults_for", alias = "trouble_for", default = "default_trouble")]
-    pub trouble_for: SpanRange,
+    /// Length of the fault phase, after which the cluster is healed.
+    #[serde(default = "default_fault_phase")]
+    pub faults_for: SpanRange,
     /// Network, disk and clock behaviour without faults.
     #[serde(default)]
     pub world: WorldSpec,
@@ -65,8 +63,8 @@ pub struct Expect {
     #[serde(default)]
     pub reached: Vec<String>,
     /// Marks that few seeds reach. `--marks` runs more seeds of this scenario if one is missing.
-    #[serde(rename = "rarely_reached", alias = "seldom", default)]
-    pub seldom: Vec<String>,
+    #[serde(default)]
+    pub rarely_reached: Vec<String>,
     /// Time after healing within which all work must finish.
     #[serde(default = "default_settle")]
     pub settles_within: SpanRange,
@@ -189,7 +187,7 @@ impl Default for WorldSpec {
     }
 }
 
-fn default_trouble() -> SpanRange {
+fn default_fault_phase() -> SpanRange {
     SpanRange::secs(60, 60)
 }
 
@@ -243,7 +241,8 @@ impl Scenario {
         };
         let drawn = Self::from_table(table).map_err(|error| format!("{names:?}: {error}"));
         let mut drawn = drawn.expect("the features of a swarm can be combined");
-        drawn.story = format!("{} Features: {}.", self.story.trim_end(), names.join(", "));
+        drawn.description =
+            format!("{} Features: {}.", self.description.trim_end(), names.join(", "));
         drawn.cluster.consensus = self.cluster.consensus;
         drawn.expect.planted.clone_from(&self.expect.planted);
         Cow::Owned(drawn)
@@ -251,7 +250,7 @@ impl Scenario {
 
     /// Reads a scenario file.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(renamed::locate(path))
+        let text = std::fs::read_to_string(path)
             .map_err(|error| format!("could not read {}: {error}", path.display()))?;
         Self::parse(&text).map_err(|error| format!("{}: {error}", path.display()))
     }
@@ -298,7 +297,7 @@ impl Scenario {
     }
 
     fn check(&self) -> Result<(), String> {
-        if self.story.trim().is_empty() {
+        if self.description.trim().is_empty() {
             return Err("`description` must not be empty".into());
         }
         let controllers = self.cluster.controllers;
@@ -307,14 +306,14 @@ impl Scenario {
         }
         self.check_clusters()?;
         crate::oracle::validate(&self.expect.oracles)?;
-        let mut marks = self.expect.reached.iter().chain(&self.expect.seldom);
+        let mut marks = self.expect.reached.iter().chain(&self.expect.rarely_reached);
         if let Some(mark) = marks.find(|mark| !crate::marks::KNOWN.contains(&mark.as_str())) {
             return Err(format!("unknown mark `{mark}`; see sim/marks.rs"));
         }
         if self.plan.is_some() && !self.fault.is_empty() {
             return Err("a scenario has `fault` or `plan`, not both".into());
         }
-        let late = |planned: &Planned| planned.at > self.trouble_for.high();
+        let late = |planned: &Planned| planned.at > self.faults_for.high();
         if self.planned()?.unwrap_or_default().iter().any(late) {
             return Err("a planned fault starts after `faults_for` has elapsed".into());
         }
@@ -337,7 +336,7 @@ impl Scenario {
             crate::steps::NAME,
             crate::replicas::NAME,
         ];
-        let is_kind = |kind: &str| kinds.contains(&kind) || crate::oracle::is_known(kind);
+        let is_kind = |kind: &str| kinds.contains(&kind) || crate::oracle::NAMES.contains(&kind);
         if let Some(kind) = self.expect.caught_by.as_deref().filter(|kind| !is_kind(kind)) {
             return Err(format!("unknown failure kind `{kind}` in `caught_by`"));
         }
@@ -352,9 +351,6 @@ impl Scenario {
         Ok(())
     }
 }
-
-#[doc(hidden)]
-pub use crate::compat::scenario::*;
 
 #[cfg(test)]
 mod tests {
@@ -376,14 +372,6 @@ mod tests {
         oracles = ["job_exists_once", "no_double_launch"]
         settles_within = "3m"
     "#;
-
-    #[test]
-    fn story_and_mend_nodes_are_aliases() {
-        let new = format!("{SMALL}\n[[workload]]\nname = 'resume_nodes'");
-        let old = new.replace("description =", "story =").replace("resume_nodes", "mend_nodes");
-        let parsed = |text: &str| format!("{:?}", Scenario::parse(text).unwrap());
-        assert_eq!(parsed(&old), parsed(&new));
-    }
 
     #[test]
     fn the_example_of_the_house_style_is_a_scenario() {

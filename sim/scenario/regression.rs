@@ -1,6 +1,4 @@
 //! `expect.regression_seeds`: seeds that `flurm-sim run` adds to its range because they once failed.
-//!
-//! The key is read apart from [`Expect`](super::Expect), whose set of public fields is released API.
 
 use std::path::Path;
 
@@ -10,7 +8,7 @@ const KEY: &str = "regression_seeds";
 
 /// Reads the regression seeds of a scenario file.
 pub(crate) fn load(path: &Path) -> Result<Vec<u64>, String> {
-    let text = std::fs::read_to_string(super::renamed::locate(path))
+    let text = std::fs::read_to_string(path)
         .map_err(|error| format!("could not read {}: {error}", path.display()))?;
     Ok(extract(&text)?.1)
 }

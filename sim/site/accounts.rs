@@ -35,6 +35,9 @@ pub(crate) struct Accounts {
     pub(crate) has_unknown_options: bool,
 }
 
+/// The only user with a supplementary group, and that group. `revoke_access` judges the time without it.
+pub(crate) const MEMBER: (u32, &str) = (1900, "lab");
+
 pub(crate) fn user_name(uid: u32) -> &'static str {
     match uid {
         0 => "root",
@@ -106,13 +109,16 @@ impl Accounts {
         self.of_user(uid).any(|it| !it.options.text("Coordinator").is_empty())
     }
 
-    /// Whether `uid` is the owner, an operator, or a coordinator of the account or an ancestor.
+    /// Whether `uid` is the owner, or supervises the job.
     pub(crate) fn manages(&self, uid: u32, owner: u32, account: &str) -> bool {
+        uid == owner || self.supervises(uid, owner, account)
+    }
+
+    /// Whether `uid` is an operator, or a coordinator of the account or an ancestor.
+    pub(crate) fn supervises(&self, uid: u32, owner: u32, account: &str) -> bool {
         let coordinates = |account: &Association| {
             self.of_user(uid).any(|it| it.options.has("Coordinator", &account.name))
         };
-        uid == owner
-            || self.role(uid) >= Role::Operator
-            || self.chain(owner, account).any(coordinates)
+        self.role(uid) >= Role::Operator || self.chain(owner, account).any(coordinates)
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Hostlist;
 
-pub(crate) use self::accounts::{Accounts, Role, user_name};
+pub(crate) use self::accounts::{Accounts, MEMBER, Role, user_name};
 use crate::world::Nanos;
 use crate::world::evidence::MINUTE;
 

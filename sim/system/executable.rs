@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use flurm_base::BoxError;
 use flurm_host::PlantedPanics;
 use flurm_host::admin::{Build, Executable};
 use flurm_raft::Pending;
@@ -39,11 +40,11 @@ impl Executable for SimExecutable {
         self.panics.clone()
     }
 
-    fn check_installed(&self) -> Pending<'_, Result<Build, String>> {
+    fn check_installed(&self) -> Pending<'_, Result<Build, BoxError>> {
         Box::pin(std::future::ready(Ok(installed(self.machine, &self.running.program))))
     }
 
-    fn prepare_exec(&self) -> Result<(), String> {
+    fn prepare_exec(&self) -> Result<(), BoxError> {
         cluster::current().expect("daemons run within a cluster").prepare_reload(self.machine);
         Ok(())
     }

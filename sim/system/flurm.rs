@@ -82,7 +82,7 @@ pub(crate) fn configure_controllers(cluster: &Cluster) {
 }
 
 /// Logs the error with which a daemon exited.
-pub(crate) fn log_exit(daemon: &str, ended: Result<(), String>) {
+pub(crate) fn log_exit(daemon: &str, ended: Result<(), impl std::fmt::Display>) {
     if let Err(reason) = ended {
         tracing::error!("{daemon} ended: {reason}");
     }
@@ -127,8 +127,8 @@ pub(crate) fn program(start: &Start) -> Option<TaskFuture> {
     Some(Box::pin(async move {
         let own = Identity { uid: 0, gid: 0 }.into();
         let ended = match stepd::load(env, &conf, &own).await {
-            Ok(setup) => stepd::run(setup, &dir, &spool).await,
-            Err(text) => Err(text),
+            Ok(setup) => stepd::run(setup, &dir, &spool).await.map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
         };
         log_exit("flurmstepd", ended);
     }))

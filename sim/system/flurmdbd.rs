@@ -38,5 +38,5 @@ async fn run(env: SimEnv) -> Result<(), String> {
         reload: Notify::default(),
         log: LogControl::default(),
     };
-    daemon::run(env, options, std::future::pending()).await
+    daemon::run(env, options, std::future::pending()).await.map_err(|error| error.to_string())
 }

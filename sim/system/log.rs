@@ -16,6 +16,7 @@ use std::rc::Rc;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use flurm_base::BoxError;
 use flurm_raft::{
     Config, Consensus, Handshake, Member, OrderedLog, Replicated, StateMachine, Steered,
 };
@@ -71,8 +72,8 @@ impl StateMachine for Keys {
         self.order.join("\n").into_bytes()
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let text = std::str::from_utf8(bytes).map_err(|error| error.to_string())?;
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
+        let text = std::str::from_utf8(bytes)?;
         *self = Self::default();
         for key in text.lines() {
             self.add(key);
@@ -85,11 +86,11 @@ impl StateMachine for Keys {
 struct Trust;
 
 impl Handshake for Trust {
-    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
+    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, BoxError> {
         Ok(challenge.to_vec())
     }
 
-    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), String> {
+    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), BoxError> {
         if proof == challenge { Ok(()) } else { Err("the proof is for another challenge".into()) }
     }
 }
@@ -353,6 +354,3 @@ impl<E: Env> ClientApi for Client<E> {
         Box::pin(E::Rt::sleep(Duration::from_nanos(span)))
     }
 }
-
-#[doc(hidden)]
-pub use crate::compat::log::*;

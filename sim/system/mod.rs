@@ -58,6 +58,3 @@ pub(crate) fn configure_controllers(members: &[u64]) {
 pub(crate) const fn release_of_client(number: u32) -> flurm_wire::Release {
     flurm_wire::Release::ALL[number as usize % flurm_wire::Release::ALL.len()]
 }
-
-#[doc(hidden)]
-pub use crate::compat::system::*;

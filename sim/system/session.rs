@@ -150,16 +150,17 @@ impl Session {
         <SimEnv as Env>::Rt::timeout(EXCHANGE_MAX, Box::pin(call)).await.ok().flatten()
     }
 
-    /// Sends a GET request. Returns the status and the whole response.
-    pub(crate) async fn get(
+    /// Sends an HTTP request without a body. Returns the status and the whole response.
+    pub(crate) async fn http(
         &self,
+        method: &str,
         (machine, port): (MachineId, u16),
         path: &str,
         token: &str,
     ) -> Option<(u16, String)> {
         crate::tripwire::fix_date();
         let request = format!(
-            "GET {path} HTTP/1.1\r\nHost: sim\r\nConnection: close\r\n\
+            "{method} {path} HTTP/1.1\r\nHost: sim\r\nConnection: close\r\n\
              Authorization: Bearer {token}\r\n\r\n"
         );
         let call = async {

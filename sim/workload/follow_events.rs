@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use flurm_ctld::Identity;
-use flurm_ctld::events::{EventsError, Filter, Since};
+use flurm_host::Caller;
 use flurm_host::admin::events::{Follower, Mode, Page, Poll};
 use flurm_host::admin::{Client, Request};
-use flurm_host::inquiry::Caller;
+use flurm_query::events::{EventsError, Filter, Since};
 use serde::{Deserialize, Serialize};
 
 use super::lifecycle::local;

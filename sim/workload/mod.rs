@@ -224,8 +224,6 @@ kinds! {
     "read_nodes" => read_nodes::ReadNodes,
     "follow_events" => follow_events::FollowEvents,
     "resume_nodes" => resume_nodes::ResumeNodes,
-    // Alias of `resume_nodes`.
-    "mend_nodes" => resume_nodes::ResumeNodes,
     "broadcast_files" => broadcast_files::BroadcastFiles,
     "run_steps" => run_steps::RunSteps,
     "queue_steps" => services::async_steps::QueueSteps,
@@ -233,6 +231,7 @@ kinds! {
     "operate" => operate::Operate,
     "suspend_jobs" => suspend_jobs::SuspendJobs,
     "change_controllers" => change_controllers::ChangeControllers,
+    "convert_store" => lifecycle::ConvertStore,
     "upgrade_cluster" => lifecycle::UpgradeCluster,
     "corrupt_replica" => lifecycle::CorruptReplica,
     "panic_in_apply" => lifecycle::PanicInApply,
@@ -248,6 +247,7 @@ kinds! {
     "use_triggers" => services::Scripted<services::UseTriggers>,
     "submit_filtered" => services::Scripted<services::SubmitFiltered>,
     "reboot_nodes" => services::Scripted<services::RebootNodes>,
+    "revoke_access" => services::Scripted<services::RevokeAccess>,
     "filter_nodes" => services::Scripted<services::FilterNodes>,
     "add_dynamic_node" => services::Scripted<services::AddDynamicNode>,
     "forward_messages" => services::Scripted<services::ForwardMessages>,
@@ -325,6 +325,3 @@ fn pause() -> SpanRange {
 fn percent(rng: &mut Rng, percent: u8) -> bool {
     percent > 0 && rng.below(100) < u64::from(percent)
 }
-
-#[doc(hidden)]
-pub use crate::compat::workload::*;

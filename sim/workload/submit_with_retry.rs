@@ -55,7 +55,6 @@ pub(super) struct SubmitWithRetry {
     output: CountRange,
     /// Percent of jobs that ignore SIGTERM.
     #[serde(default)]
-    #[serde(alias = "stubborn_percent")]
     ignores_sigterm_percent: u8,
     /// Percent of jobs that fail.
     #[serde(default)]

@@ -175,7 +175,6 @@ pub struct AtPoint {
 /// A fault of an embedded store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum StoreFault {
     /// All database operations of the current leader fail.
     LeaderOutage,
@@ -186,7 +185,6 @@ pub enum StoreFault {
 /// A fault of one daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 pub enum DaemonFault {
     /// The machine's controller or node daemon does not run. Its sockets stay open.
     Freeze(MachineId),

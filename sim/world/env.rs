@@ -108,6 +108,3 @@ impl Env for SimEnv {
         Box::pin(super::database::open(self.place.machine, location.clone()))
     }
 }
-
-#[doc(hidden)]
-pub use crate::compat::env::*;

@@ -42,6 +42,17 @@ impl Users {
         self.by_id.insert(uid, user);
     }
 
+    /// Deletes a user.
+    pub fn remove(&mut self, uid: u32) {
+        self.by_id.remove(&uid);
+    }
+
+    /// Adds a user to a group, which need not exist yet.
+    pub fn join(&mut self, uid: u32, (gid, name): (u32, &str)) {
+        self.groups.insert(gid, name.to_owned());
+        self.by_id.entry(uid).and_modify(|user| user.groups.push(gid));
+    }
+
     /// Ids of ordinary users.
     pub fn ordinary(&self) -> Vec<u32> {
         self.by_id.keys().copied().filter(|uid| ORDINARY.contains(uid)).collect()

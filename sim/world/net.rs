@@ -776,6 +776,3 @@ pub fn arrive(w: &mut World, end: End) {
     let wakers = [half.read_waker.take(), half.write_waker.take()];
     w.wakes.extend(wakers.into_iter().flatten());
 }
-
-#[doc(hidden)]
-pub use crate::compat::net::*;

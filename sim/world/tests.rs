@@ -201,6 +201,7 @@ fn job(plan: &Plan, container: &str) -> Spawn {
         user: with(|w| w.users.get(1001).cloned()),
         umask: None,
         limits: Vec::new(),
+        address_space_max: None,
         cpus: flurm_base::BitSet::new(),
         stdin: Output::Null,
         stdout: Output::File { path: "slurm-7.out".into(), append: false },

@@ -3,8 +3,8 @@
 use flurm_wire::{Errno, names};
 
 use crate::Check::{
-    Configless, JobManager, JobViewer, Owner, OwnerOrOperator, OwnerOrRoot, OwnerOrSlurmUser,
-    ReservationUser, Top, Triggers, UnlessPrivate,
+    Configless, Coordinator, JobManager, JobViewer, Owner, OwnerOrOperator, OwnerOrRoot,
+    OwnerOrSlurmUser, ReservationUser, Top, Triggers, UnlessPrivate,
 };
 use crate::Level::{Administrator, Operator, SlurmUser};
 use crate::Private::{Jobs, Nodes, Partitions, Reservations, Usage};
@@ -59,7 +59,7 @@ pub(crate) const CONTROLLER: &[Rule] = rules! { names:
     REQUEST_KILL_JOBS => Checked(JobManager, DENIED),
         "`--admin-comment`" => Administrator, INVALID_USER;
     REQUEST_JOB_REQUEUE => Checked(JobManager, DENIED);
-    REQUEST_SUSPEND => Checked(JobManager, DENIED);
+    REQUEST_SUSPEND => Checked(Coordinator, DENIED);
     REQUEST_TOP_JOB => Checked(Top, DENIED);
     REQUEST_JOB_NOTIFY => Checked(OwnerOrSlurmUser, INVALID_USER);
     REQUEST_COMPLETE_JOB_ALLOCATION => Checked(OwnerOrSlurmUser, INVALID_USER);

@@ -53,7 +53,8 @@ fn each_request_has_one_rule() {
 /// `flurm_ctld` checks the requests that the leader serves by sending every message type.
 #[test]
 fn dispatchers_and_rules_list_the_same_requests() {
-    assert_eq!(messages("node/dispatch.rs"), listed(Endpoint::Node));
+    let node = ["mod", "batch", "kill"].map(|file| messages(&format!("node/dispatch/{file}.rs")));
+    assert_eq!(BTreeSet::from_iter(node.into_iter().flatten()), listed(Endpoint::Node));
     assert_eq!(matched("stepd/api.rs", "request_type::"), listed(Endpoint::StepdApi));
     assert_eq!(matched("stepd/socket.rs", "byte == ["), listed(Endpoint::StepdControl));
     let local = messages("controller/rpc/local.rs");

@@ -10,6 +10,24 @@ use serde::{Deserialize, Deserializer, Serialize};
 /// Allocation limit for decoding one value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 34;
 
+/// Why bytes are not the encoding of a value.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// They are corrupt, truncated or of another type.
+    #[error(transparent)]
+    Malformed(#[from] bincode::error::DecodeError),
+    /// This many bytes follow the value.
+    #[error("{0} bytes too many")]
+    Trailing(usize),
+}
+
+/// Compares the messages, because bincode's error has no equality.
+impl PartialEq for Error {
+    fn eq(&self, other: &Self) -> bool {
+        self.to_string() == other.to_string()
+    }
+}
+
 /// Serializes a value.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     bincode::serde::encode_to_vec(value, bincode::config::standard())
@@ -34,12 +52,11 @@ pub fn encoded_len<T: Serialize>(value: &T) -> usize {
 ///
 /// `String` and `Vec<u8>` allocate their claimed length before validating it, so types received
 /// from a peer must borrow instead (`deserialize_str`, `deserialize_bytes`).
-pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, String> {
+pub fn decode<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, Error> {
     let config = bincode::config::standard().with_limit::<VALUE_BYTES_MAX>();
-    let (value, read) = bincode::serde::borrow_decode_from_slice(bytes, config)
-        .map_err(|error| error.to_string())?;
+    let (value, read) = bincode::serde::borrow_decode_from_slice(bytes, config)?;
     if read != bytes.len() {
-        return Err(format!("{} bytes too many", bytes.len() - read));
+        return Err(Error::Trailing(bytes.len() - read));
     }
     Ok(value)
 }
@@ -71,11 +88,18 @@ pub fn before<const SINCE: u8, T>(_field: &T) -> bool {
     WRITING.get() < SINCE
 }
 
+/// Whether a value is being encoded in a state format before `version`.
+pub fn writes_before(version: u8) -> bool {
+    WRITING.get() < version
+}
+
+/// Whether a value is being decoded from a state format before `version`.
+pub fn reads_before(version: u8) -> bool {
+    READING.get() < version
+}
+
 /// Like [`decode`], for a value that was written in state format `version`.
-pub fn decode_version<'de, T: Deserialize<'de>>(
-    version: u8,
-    bytes: &'de [u8],
-) -> Result<T, String> {
+pub fn decode_version<'de, T: Deserialize<'de>>(version: u8, bytes: &'de [u8]) -> Result<T, Error> {
     let outer = READING.replace(version);
     let decoded = decode(bytes);
     READING.set(outer);
@@ -196,6 +220,6 @@ mod tests {
 
     #[test]
     fn trailing_bytes_are_rejected() {
-        assert_eq!(decode::<u8>(&[1, 2]), Err("1 bytes too many".to_owned()));
+        assert_eq!(decode::<u8>(&[1, 2]), Err(Error::Trailing(1)));
     }
 }

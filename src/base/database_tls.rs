@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 /// libpq's `sslmode`, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum SslMode {
     /// No TLS.
     Disable,
@@ -34,7 +33,6 @@ impl SslMode {
 
 /// libpq's `sslrootcert`: the trusted certificate authorities.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Roots {
     /// Those of a PEM file.
     File(PathBuf),
@@ -44,7 +42,6 @@ pub enum Roots {
 
 /// How connections over TCP are protected. Unix sockets never use TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DatabaseTls {
     /// `sslmode`.
     pub mode: SslMode,

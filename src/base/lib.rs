@@ -6,7 +6,6 @@ pub mod bitset;
 mod bounds;
 pub mod calendar;
 pub mod codec;
-mod compat;
 pub mod count;
 pub mod database_tls;
 mod digest;
@@ -42,17 +41,5 @@ pub use shared::Shared;
 pub use time::{Span, Time};
 pub use zone::Zone;
 
-#[doc(hidden)]
-pub use crate::compat::root::*;
-
-/// Lets `?` turn a typed error into the `String` that a released signature returns.
-#[macro_export]
-macro_rules! into_string {
-    ($error:ty) => {
-        impl From<$error> for String {
-            fn from(error: $error) -> Self {
-                error.to_string()
-            }
-        }
-    };
-}
+/// The error of a trait method or callback whose implementations have error types of their own.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;

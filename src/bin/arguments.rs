@@ -8,7 +8,6 @@ use lexopt::Arg;
 
 /// An invalid command line. Option names are stored without dashes.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum UsageError {
     /// An unknown short option.
     #[error("invalid option -- '{0}'")]
@@ -193,19 +192,11 @@ impl Given {
         let mut values = self.options.iter().rev().filter(|(given, _)| *given == letter);
         values.find_map(|(_, value)| value.as_deref())
     }
-
-    /// Fails if there are positional arguments.
-    pub fn without_words(self) -> Result<Self, String> {
-        match self.words.first() {
-            Some(word) => Err(UsageError::UnexpectedOperand(word.clone()).to_string()),
-            None => Ok(self),
-        }
-    }
 }
 
 /// Parses `args`, which excludes the program name.
-pub fn read(known: &[Known], args: impl IntoIterator<Item = String>) -> Result<Given, String> {
-    collect(known, Getopt::new(args)).map_err(|error| error.to_string())
+pub fn read(known: &[Known], args: impl IntoIterator<Item = String>) -> Result<Given, UsageError> {
+    collect(known, Getopt::new(args))
 }
 
 fn collect(known: &[Known], mut getopt: Getopt) -> Result<Given, UsageError> {
@@ -232,7 +223,7 @@ mod tests {
         value('H', Some("host")),
     ];
 
-    fn of(args: &[&str]) -> Result<Given, String> {
+    fn of(args: &[&str]) -> Result<Given, UsageError> {
         read(&KNOWN, args.iter().map(|arg| (*arg).to_owned()))
     }
 
@@ -255,7 +246,6 @@ mod tests {
         let given = of(&["a", "-v", "-", "--", "-v"]).unwrap();
         assert_eq!(given.words, ["a", "-", "-v"]);
         assert_eq!(given.count('v'), 1);
-        assert_eq!(given.without_words().unwrap_err(), "unexpected argument 'a'");
     }
 
     #[test]
@@ -288,7 +278,7 @@ mod tests {
             (&["--conf"], "option '--conf' requires an argument"),
             (&["--verbose=1"], "option '--verbose' doesn't allow an argument"),
         ] {
-            assert_eq!(of(args).unwrap_err(), message, "{args:?}");
+            assert_eq!(of(args).unwrap_err().to_string(), message, "{args:?}");
         }
     }
 }

@@ -1,19 +1,19 @@
 //! Synchronous loading of configuration files, before the runtime starts.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use flurm_conf::{Conf, Diagnostic, FILE_BYTES_MAX, FlurmConf, Severity};
 
 /// The [`flurm_conf::Loader`] for the real file system.
-pub fn load(path: &str) -> Result<String, String> {
-    let file = File::open(path).map_err(|error| error.to_string())?;
+pub fn load(path: &str) -> io::Result<String> {
+    let file = File::open(path)?;
     let mut bytes = Vec::new();
     let limit = u64::try_from(FILE_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
-    file.take(limit).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    file.take(limit).read_to_end(&mut bytes)?;
     if bytes.len() > FILE_BYTES_MAX {
-        return Err(format!("longer than {FILE_BYTES_MAX} bytes"));
+        return Err(io::Error::other(format!("longer than {FILE_BYTES_MAX} bytes")));
     }
     flurm_conf::decode(&bytes)
 }
@@ -52,7 +52,6 @@ pub fn errors(diagnostics: &[Diagnostic]) -> String {
 /// A configuration with errors. It is displayed as [`errors`] formats them.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", errors(.0))]
-#[non_exhaustive]
 pub struct InvalidConf(pub Vec<Diagnostic>);
 
 impl From<Vec<Diagnostic>> for InvalidConf {

@@ -1,5 +1,7 @@
 //! Lists what each setting of a file does on FLURM, for `flurm conf check`.
 
+use std::io;
+
 use crate::diagnostic::{Place, Report};
 use crate::keys::effect::Effect;
 use crate::keys::key::Key;
@@ -8,7 +10,6 @@ use crate::syntax::source::{self, Loader};
 
 /// A key, or one option of a key, with its effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verdict {
     /// Where it is set.
     pub place: Place,
@@ -30,7 +31,7 @@ pub fn audit(table: &'static [Key], load: Loader<'_>, path: &str) -> Vec<Verdict
 ///
 /// # Errors
 /// The file could not be read.
-pub fn audit_unread(load: Loader<'_>, path: &str) -> Result<Vec<Verdict>, String> {
+pub fn audit_unread(load: Loader<'_>, path: &str) -> io::Result<Vec<Verdict>> {
     let mut verdicts: Vec<Verdict> = Vec::new();
     let text = load(path)?.replace("\r\n", "\n").replace('\r', "\n");
     for line in lines::logical_lines(crate::syntax::encoding::without_mark(&text).0) {
@@ -60,6 +61,7 @@ mod tests {
                 Effect::Honoured => "yes",
                 Effect::Unnecessary(_) => "unnecessary",
                 Effect::NotEnforced => "no",
+                Effect::Refused => "refused",
             };
             format!("{} {effect}", one.option.unwrap_or(one.key))
         };

@@ -12,7 +12,9 @@ const ROOT: &str = "/etc/slurm/slurm.conf";
 
 fn parse_files(files: &[(&str, &str)]) -> Result<Conf, Vec<Diagnostic>> {
     let files: BTreeMap<&str, &str> = files.iter().copied().collect();
-    let load = |path: &str| files.get(path).map(|t| t.to_string()).ok_or("no such file".to_owned());
+    let load = |path: &str| {
+        files.get(path).map(|t| t.to_string()).ok_or(std::io::Error::other("no such file"))
+    };
     parse(&load, ROOT)
 }
 
@@ -150,10 +152,9 @@ fn unsupported_values_cause_errors_or_warnings() {
     assert!(text.contains("`x` is not a whole number"), "{text}");
     assert_eq!(warnings("JobSubmitPlugins=job_submit/lua,partition"), "");
     assert_eq!(warnings("EioTimeout=60\nMailDomain=none\nSwitchType=switch/none"), "");
-    let expected = "slurm.conf:4:13: warning: VSizeFactor: is not enforced";
-    assert_eq!(warnings("EioTimeout=50\nVSizeFactor=50"), expected);
+    assert_eq!(warnings("EioTimeout=50\nVSizeFactor=50"), "");
     let text = warnings("PrivateData=jobs,cloud");
-    assert!(text.contains("PrivateData: `cloud` is not known and has no effect"), "{text}");
+    assert!(text.contains("PrivateData: `cloud`"), "{text}");
     let text = errors("TLSType=tls/s2n");
     assert!(text.ends_with("`tls/s2n` is refused: connections would not be encrypted"));
     assert!(!warnings("JobCompPass=secret").contains("secret"));
@@ -181,11 +182,25 @@ fn namespace_plugin_none_is_no_plugin() {
 }
 
 #[test]
+fn a_misspelled_or_unenforced_restriction_is_an_error() {
+    for (line, expected) in [
+        ("TaskPlugin=task/cgroups", "did you mean cgroup?"),
+        ("ProctrackType=proctrack/cgroups", "is not one of proctrack/cgroup,"),
+        ("PrivateData=jbos", "`jbos`"),
+        ("ReconfigFlags=x", "`x`"),
+        ("AcctGatherEnergyType=acct_gather_energy/ipmi", "enforce it; remove it"),
+    ] {
+        assert!(errors(line).contains(expected), "{line}: {}", errors(line));
+    }
+    assert!(!errors("AcctGatherEnergyType=acct_gather_energy/ipmi").contains("did you mean"));
+}
+
+#[test]
 fn malformed_options_are_reported() {
-    let text = warnings("SchedulerParameters=requeue_delay=soon");
-    assert!(text.ends_with("`requeue_delay` is not enforced: expected a whole number"), "{text}");
-    let text = warnings("SchedulerParameters=bf_max_job_user=ten");
-    assert!(text.ends_with("`bf_max_job_user` is not enforced: expected a whole number"), "{text}");
+    let text = errors("SchedulerParameters=requeue_delay=soon");
+    assert!(text.ends_with("`requeue_delay` takes a whole number"), "{text}");
+    let text = errors("SchedulerParameters=bf_max_job_user=ten");
+    assert!(text.ends_with("`bf_max_job_user` takes a whole number"), "{text}");
     assert!(errors("PreemptType=preempt/qso\nPreemptMode=CANCEL").contains("preempt/qos"));
     assert!(errors("PriorityType=priority/multi").contains("priority/multifactor"));
     assert!(errors("PriorityWeightTRES=CPU=1000,Mem").contains("`Mem` is not a `name=weight`"));
@@ -196,7 +211,6 @@ fn malformed_options_are_reported() {
 #[test]
 fn what_slurm_only_logs_is_a_warning() {
     let rows = [
-        ("ReconfigFlags=x", "`x` is not known and has no effect"),
         ("ReturnToService=3", "is out of range; 2 is used"),
         ("DownNodes=n1", "unknown node n1"),
         ("PartitionName=p OverSubscribe=YES:1", "`YES:1` has an invalid count; NO is used"),
@@ -459,13 +473,6 @@ fn invalid_flurm_conf_is_rejected() {
         let errors = flurm(text).expect_err(text);
         assert!(errors.lines().any(|line| line.ends_with(expected)), "{text}: {errors}");
     }
-}
-
-#[test]
-fn a_configuration_survives_being_stored() {
-    let conf = good("NodeName=n[1-3] CPUs=2 Feature=a\nPartitionName=p Nodes=ALL MaxTime=5");
-    let stored = serde_json::to_string(&conf).unwrap();
-    assert_eq!(serde_json::from_str::<Conf>(&stored).unwrap(), conf);
 }
 
 /// Generates files from meaningful tokens, to get past the lexer.

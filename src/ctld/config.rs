@@ -9,7 +9,7 @@ use flurm_model::{
     McsLabels, McsRules, McsSelect, Memory, Multifactor, NodeConf, NodeName, OverSubscribe,
     PartitionConf, PartitionName, PartitionState, PreemptMode, PreemptType, Preemption,
     ProgramRules, ReturnToService, Select, SelectUnit, SettingDetails, Settings, UsageReset,
-    priority_flags, prolog_flags,
+    priority_flags,
 };
 
 // `SelectTypeParameters` as bits (slurm.h, `select_type_plugin_info` and `CR_*`).
@@ -23,8 +23,24 @@ const CR_LLN: u16 = 0x4000;
 
 /// Builds the configuration that the leader proposes. `slurm_uid` is the uid of SlurmUser.
 pub fn cluster_config(conf: &Conf, slurm_uid: u32) -> Config {
-    let mut settings = settings(conf, slurm_uid);
-    crate::extensions::add(&mut settings, conf);
+    let options = |key: &str| flurm_conf::Parameters(conf.text(key).to_owned());
+    let parameters = options("SlurmctldParameters");
+    let recovery = flurm_conf::Recovery::parse(&parameters).ok().flatten();
+    let percent = parameters.number("node_reg_mem_percent");
+    let settings = Settings {
+        fabric: crate::fabric_config::rules(conf),
+        expedited: recovery.map_or_else(Default::default, |it| flurm_model::ExpeditedRules {
+            is_enabled: true,
+            lease_s: Some(it.lease_s),
+            replacement_wait_s: Some(it.replacement_wait_s),
+            restarts_max: Some(it.restarts_max),
+        }),
+        node_memory_percent: percent.filter(|percent| (1..=100).contains(percent)),
+        keeps_power_save: options("ReconfigFlags").has("KeepPowerSaveSettings"),
+        suspend_exceptions: flurm_model::PowerRules::EXCEPTIONS
+            .map(|kind| conf.text(kind.key()).to_owned()),
+        ..settings(conf, slurm_uid)
+    };
     Config {
         settings,
         nodes: conf.nodes.iter().map(node).collect(),
@@ -35,20 +51,17 @@ pub fn cluster_config(conf: &Conf, slurm_uid: u32) -> Config {
 
 /// The replicated settings that [`cluster_config`] has no place for, except those of helpers.conf and
 /// resources.yaml.
-pub fn setting_details(
-    conf: &Conf,
-    more: &flurm_conf::ConfDetails,
-    topologies: &flurm_conf::Topologies,
-) -> SettingDetails {
-    let mut details = SettingDetails::default();
-    details.has_epilog = !conf.paths.epilog.is_empty();
-    details.has_extra_constraints = conf.scheduler_parameters.has("extra_constraints");
-    details.enables_step_managers = conf.slurmctld_parameters.has("enable_stepmgr");
+pub fn setting_details(conf: &Conf, topologies: &flurm_conf::Topologies) -> SettingDetails {
     let external = conf.nodes.iter().filter(|node| node.state == NodeState::External);
-    details.external_nodes = external.map(|node| NodeName::from(node.name.as_str())).collect();
-    let times = more.suspend_times.iter();
-    details.suspend_times =
-        times.map(|(node, time)| (NodeName::from(node.as_str()), seconds(*time))).collect();
+    let times = conf.suspend_times.iter();
+    let mut details = SettingDetails {
+        has_epilog: !conf.paths.epilog.is_empty(),
+        has_extra_constraints: conf.scheduler_parameters.has("extra_constraints"),
+        enables_step_managers: conf.slurmctld_parameters.has("enable_stepmgr"),
+        external_nodes: external.map(|node| NodeName::from(node.name.as_str())).collect(),
+        suspend_times: times.map(|(node, time)| (node.as_str().into(), seconds(*time))).collect(),
+        ..SettingDetails::default()
+    };
     for (at, named) in topologies.iter().enumerate() {
         let names = [named.name.as_str()].into_iter().chain((at == 0).then_some(""));
         let ordered = names.clone().filter(|_| named.orders_by_name);
@@ -73,8 +86,6 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
     Settings {
         cluster_name: conf.cluster_name.clone(),
         slurm_uid,
-        files: flurm_model::FilesStamp::default(),
-        recording: flurm_model::Recording::default(),
         job_id_first: jobs.first_id,
         job_id_max: jobs.last_id,
         job_count_max: jobs.count_max,
@@ -136,6 +147,7 @@ fn settings(conf: &Conf, slurm_uid: u32) -> Settings {
         select: select(conf),
         config_overrides: conf.slurmd_parameters.has("config_overrides"),
         batch_requeue_max: u16::try_from(jobs.requeues_max).unwrap_or(u16::MAX),
+        ..Settings::default()
     }
 }
 
@@ -229,15 +241,13 @@ fn number(conf: &Conf, key: &str) -> Option<u32> {
 
 fn programs(conf: &Conf) -> ProgramRules {
     let parameters = conf.text("SchedulerParameters");
-    let bit = |word, bit| if has_word(parameters, word) { bit } else { 0 };
-    let is_fuzzy = has_word(conf.text("LicenseParameters"), "RemoteFuzzyMatch");
     ProgramRules {
         prolog: !conf.paths.prolog_slurmctld.is_empty(),
         epilog: !conf.paths.epilog_slurmctld.is_empty(),
-        node_flags: conf.prolog_flags
-            | if is_fuzzy { prolog_flags::REMOTE_FUZZY_MATCH } else { 0 }
-            | bit("nohold_on_prolog_fail", prolog_flags::RETRY_ELSEWHERE)
-            | bit("ignore_prefer_validation", prolog_flags::IGNORE_PREFER_VALIDATION),
+        node_flags: conf.prolog_flags,
+        retries_elsewhere: has_word(parameters, "nohold_on_prolog_fail"),
+        ignores_prefer_validation: has_word(parameters, "ignore_prefer_validation"),
+        has_fuzzy_licenses: has_word(conf.text("LicenseParameters"), "RemoteFuzzyMatch"),
     }
 }
 
@@ -328,8 +338,7 @@ pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
     let words = conf.text("PriorityFlags").to_ascii_uppercase();
     let levels = words.split(',').any(|word| word == "NO_FAIR_TREE" || word == "DEPTH_OBLIVIOUS");
     let tree = if levels { 0 } else { priority_flags::FAIR_TREE };
-    let resets = conf.text("PriorityUsageResetPeriod").eq_ignore_ascii_case("NOW");
-    let reset_now = if resets { priority_flags::RESET_NOW } else { 0 };
+    let resets_now = conf.text("PriorityUsageResetPeriod").eq_ignore_ascii_case("NOW");
     let rules = Multifactor {
         age: small("PriorityWeightAge"),
         assoc: small("PriorityWeightAssoc"),
@@ -343,7 +352,8 @@ pub(crate) fn multifactor(conf: &Conf) -> Option<Multifactor> {
         period: seconds("PriorityCalcPeriod").max(Span::secs(1)),
         favors_small: number("PriorityFavorSmall") == 1,
         dampening: u16::try_from(number("FairShareDampeningFactor")).unwrap_or(u16::MAX).max(1),
-        flags: u16::try_from(number("PriorityFlags")).unwrap_or(0) | tree | reset_now,
+        flags: u16::try_from(number("PriorityFlags")).unwrap_or(0) | tree,
+        resets_now,
         reset: UsageReset::numbered(number("PriorityUsageResetPeriod")),
     };
     conf.priority_type.ends_with("multifactor").then_some(rules)

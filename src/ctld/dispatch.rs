@@ -29,8 +29,8 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
         (_, Reply::Refused(refusal) | Reply::StepFailed(refusal)) => {
             Refused::from(refusal.clone()).message()
         }
-        (ReplyKind::Submitted | ReplyKind::But(_), Reply::Submitted { job, attempt, .. }) => {
-            let error_code = if let ReplyKind::But(errno) = kind { *errno } else { 0 };
+        (ReplyKind::Submitted | ReplyKind::Warning(_), Reply::Submitted { job, attempt, .. }) => {
+            let error_code = if let ReplyKind::Warning(errno) = kind { *errno } else { 0 };
             let step = StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0);
             let response = SubmitResponse { step_id: step, error_code, job_submit_user_msg: None };
             Message::ResponseSubmitBatchJob(response)
@@ -54,7 +54,7 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
         (_, Reply::Tasks { .. }) => {
             target::tasks_reply(kind, reply).expect("the reply is Reply::Tasks")
         }
-        (ReplyKind::But(number), _) => code(*number),
+        (ReplyKind::Warning(number), _) => code(*number),
         (_, _) => code(WireErrno::SLURM_SUCCESS.0),
     }
 }

@@ -9,27 +9,21 @@ mod access;
 pub mod accounting;
 mod action;
 mod admin;
-mod compat;
 pub mod conf_diff;
 mod config;
-pub mod dashboard;
 mod dispatch;
-pub mod events;
-mod extensions;
+mod fabric_config;
 pub mod federation;
-pub mod goodput;
 pub mod idle_gpus;
-pub mod inspect;
 mod job;
 mod launch;
+pub mod legacy;
 pub mod listing;
 mod lookups;
-pub mod metrics;
 mod node;
 mod node_liveness;
 mod options;
 pub mod overload;
-pub mod own_job;
 mod plugins;
 mod policy;
 mod refused;
@@ -38,13 +32,13 @@ pub mod requests;
 pub mod slurmd;
 #[cfg(test)]
 mod test_support;
-pub mod upgrade;
 mod view;
 
 pub use access::identity::Identity;
 pub use access::rpc::{authorize, authorize_local};
-pub use access::submit_host;
 pub use access::token::TokenPolicy;
+pub use access::visibility::Visibility;
+pub use access::{submit_host, uses_allow_groups};
 pub use action::{Action, decide};
 pub use admin::trigger::{TriggerCall, program_of as trigger_program};
 pub use admin::tuning::tune_of;
@@ -60,21 +54,23 @@ pub use job::cron::{refused as crontab_refused, times as cron_of};
 pub use job::data_budget::within_disk_space;
 pub use job::kill::committed_many;
 pub use job::remote::{allocations_in, node_endpoints};
-pub use job::submit::{Submitter, allocation_job, batch_job, owner_uid};
+pub use job::submit::{
+    Submitter, allocation_job, batch_job, number as wire_number, owner_uid, time as wire_time,
+};
 pub use job::submit_key::submit_key;
 pub use job::suspend::SuspendOrder;
+pub use job::target::{Found, Target};
 pub use job::task_errors::refusal_reply;
 pub use job::update_admission::changes_association;
 pub use launch::needs_lease;
 pub use launch::pack_nodes::with_pack_nodes;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
-pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups, recorded_user};
+pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups};
 pub use node::control::NodeAction;
-pub use node::fence::{END_UNCONFIRMED, fences_needed, losses_due};
+pub use node::fence::{END_UNCONFIRMED, WAITING_FOR_FENCE, fences_needed, losses_due, shown_state};
 pub use node::gres::found_in as gres_found_in;
 pub use node::health_check::{checks_at_start, is_cycled, nodes_to_check};
-pub use node::inventory::{Inventory, NodeSummary, PartitionDemand};
 pub use node::power::{ResumedFor, is_for_run};
 pub use node::topology::{address_in, address_of, has_switches, topology};
 pub use node::topology_config::show_config as show_topology_config;
@@ -85,7 +81,7 @@ pub use plugins::burst_buffer::{BurstCall, BurstWork, burst_pools, burst_refused
 pub use plugins::job_submit::{
     SiteRule, SubmitContext, SubmitPlugin, job_descs, runs_submit_plugins, with_user_message,
 };
-pub use plugins::mail::MailProgCall;
+pub use plugins::mail::{MailProgCall, state as mail_state};
 pub use plugins::privileged::{PrivilegedFields, check_before_plugins};
 pub use plugins::script_call::{
     FromScript, ScriptCall, ScriptEvent, ScriptLevel, ScriptResult, ScriptTable, ToScript,
@@ -96,17 +92,15 @@ pub use plugins::script_records::{ASSOCIATION_FIELDS, association_fields, script
 pub use plugins::script_value::{Fields, LuaValue};
 pub use plugins::site_factor::{FactorBatch, FactorEvent, FactorQueue, FactorScript};
 pub use plugins::throttle::SubmitThrottle;
-pub use policy::scheduling_policy;
+pub use policy::{Restrictions, scheduling_policy};
 pub use refused::Refused;
 pub use request::{Decision, Gather, ReplyKind, Request, WillRunQuery};
 pub use requests::size::exceeded_limit;
+pub use view::array::numbers as array_numbers;
 pub use view::build_info::{BuildFacts, build_info, version};
-pub use view::context::ViewContext;
+pub use view::context::{ViewContext, clipped};
 pub use view::diagnostics::{Diagnostics, SchedulerPass};
 pub use view::estimates::{Expected, StartEstimates};
 pub use view::explain;
 pub use view::job_log::{JobLogFields, audit, job_log_line};
 pub use view::node::power_use;
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

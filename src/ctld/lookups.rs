@@ -118,23 +118,13 @@ pub fn lookups<'a>(message: &'a Message, caller_uid: u32, cluster: &Cluster) -> 
     lookups
 }
 
-/// Returns the name and gids of a caller whom the name service does not know: those of the caller's
-/// latest job, or else the name in the associations with the credential's gid alone.
-pub fn recorded_user(cluster: &Cluster, caller: crate::Identity) -> Option<(String, Vec<u32>)> {
-    let latest = cluster.jobs_of_user(caller.uid).last().map(|job| &job.spec);
-    latest.and_then(|spec| Some((spec.user_name.clone()?, spec.groups.clone()))).or_else(|| {
-        let mut uids = cluster.settings().accounting.uids.iter();
-        uids.find(|(_, uid)| **uid == caller.uid).map(|(name, _)| (name.clone(), vec![caller.gid]))
-    })
-}
-
 /// Splits a reservation's list of names and strips the `+` and `-` prefixes.
 fn names(list: Option<&str>) -> impl Iterator<Item = &str> {
     let entries = list.unwrap_or("").split(',').filter(|entry| !entry.is_empty());
     entries.map(|entry| entry.trim_start_matches(['+', '-']))
 }
 
-/// Returns the gids whose names are needed to check `AllowGroups`: the job owner's, or the caller's
+/// Returns the gids to check against `AllowGroups`: the job owner's, or the caller's
 /// for a listing. `user` is the result of looking up [`Lookups::uid`].
 pub fn groups_to_name(
     message: &Message,

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Command, DownCause, Node, NodeBase, NodeName};
+use flurm_model::{Cluster, Command, DownCause, Node, NodeBase, NodeName, Operation};
 
 /// Unanswered pings in a row that a verdict needs. A single one may have timed out because the
 /// leader itself was stalled.
@@ -125,10 +125,10 @@ fn verdict_after(node: &Node, silence: Span, timeout: Span, at: Time) -> Option<
     }
     let name = node.conf.name.clone();
     if node.base == NodeBase::Up && silence >= timeout {
-        return Some(Command::NodeDown { at, node: name, cause: DownCause::Silence });
+        return Some(Operation::NodeDown { node: name, cause: DownCause::Silence }.at(at));
     }
     let marked = node.is_responding() && silence.0 >= timeout.0 / 2;
-    marked.then_some(Command::NodeNotResponding { at, node: name })
+    marked.then_some(Operation::NodeNotResponding { node: name }.at(at))
 }
 
 #[cfg(test)]

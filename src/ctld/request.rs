@@ -22,7 +22,7 @@ pub struct Request<'a> {
     pub release: u16,
     /// Login name and gids of the user that [`crate::Lookups::uid`] selects, if found.
     pub user: Option<(String, Vec<u32>)>,
-    /// Names of the groups that [`crate::groups_to_name`] selects.
+    /// Those groups of [`crate::groups_to_name`] that partitions have in `AllowGroups`.
     pub group_names: Vec<String>,
     /// Names and gids of the groups in a reservation request.
     pub named_groups: Vec<(String, u32)>,
@@ -34,8 +34,10 @@ pub struct Request<'a> {
     pub gather_s: u64,
     /// Whether `SlurmSchedLogFile` is set.
     pub has_scheduler_log: bool,
+    /// What the leader's slurm.conf forbids.
+    pub restrictions: crate::Restrictions,
     /// The scheduler's start estimates for pending jobs.
-    pub outlook: &'a StartEstimates,
+    pub estimates: &'a StartEstimates,
 }
 
 /// An authorized request, with the state and the time at which it is decided.
@@ -86,7 +88,7 @@ pub enum Gather {
     },
     /// `EAGAIN`, whatever the results: the sender repeats its request.
     Again,
-    /// Like [`Self::PartlyKilled`], without the jobs that were signalled. From cluster version 22.
+    /// Like [`Self::PartlyKilled`], without the jobs that were signalled.
     KillErrors {
         /// The jobs, in command order.
         jobs: Vec<JobId>,
@@ -130,7 +132,7 @@ pub enum ReplyKind {
     /// `EAGAIN`: the caller must send the request again.
     Again,
     /// This return code as a warning, although the command succeeded.
-    But(u32),
+    Warning(u32),
     /// A return code. A stale report counts as success, so that it is not retried.
     Report,
     /// The reply to a node registration.

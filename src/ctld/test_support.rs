@@ -3,21 +3,15 @@
 use std::sync::LazyLock;
 
 use flurm_base::Time;
-use flurm_model::{Cluster, ClusterAct, Command, FORMAT_VERSION};
+use flurm_model::{Cluster, ClusterAct, FORMAT_VERSION, Operation};
 use flurm_wire::Message;
 
 use crate::{Identity, Request, StartEstimates};
 
 /// An unconfigured cluster at the newest version, as a new site has.
 pub(crate) fn new_cluster() -> Cluster {
-    cluster_at(FORMAT_VERSION)
-}
-
-/// Like [`new_cluster`], for a test of an earlier version's rules.
-pub(crate) fn cluster_at(version: u8) -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.apply(&Command::OfCluster { at: Time(0), act: ClusterAct::Finalize(version) });
-    assert_eq!(cluster.version(), version);
+    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(Time(0)));
     cluster
 }
 
@@ -36,6 +30,7 @@ pub(crate) fn request_from(uid: u32, message: &Message) -> Request<'_> {
         private_data: 0,
         gather_s: 0,
         has_scheduler_log: false,
-        outlook: &NO_ESTIMATES,
+        restrictions: Default::default(),
+        estimates: &NO_ESTIMATES,
     }
 }

@@ -77,12 +77,14 @@ pub enum Operation {
     /// Like [`Self::MeteredCommit`], with [`Rules::Revised`]. Embedded stores get it from cluster
     /// version 22 on.
     RevisedCommit(Messages),
+    /// Likewise with [`Rules::Corrected`], from cluster version 28 on.
+    CorrectedCommit(Messages),
 }
 
 impl Operation {
     /// Whether it is charged to an allowance, and the store records its outcome.
     pub const fn is_metered(&self) -> bool {
-        matches!(self, Self::MeteredCommit(_) | Self::RevisedCommit(_))
+        matches!(self, Self::MeteredCommit(_) | Self::RevisedCommit(_) | Self::CorrectedCommit(_))
     }
 
     /// The requests, if this is a transaction of sacctmgr.
@@ -90,7 +92,8 @@ impl Operation {
         match self {
             Self::Commit(requests)
             | Self::MeteredCommit(requests)
-            | Self::RevisedCommit(requests) => Some(&requests.list),
+            | Self::RevisedCommit(requests)
+            | Self::CorrectedCommit(requests) => Some(&requests.list),
             Self::Records(_) | Self::Register { .. } | Self::Import(_) | Self::Archive(_) => None,
         }
     }
@@ -124,9 +127,8 @@ pub fn encode(value: &impl Serialize) -> Vec<u8> {
 /// The inverse of [`encode`].
 pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError> {
     match bytes.split_first() {
-        Some((&FORMAT, body)) => {
-            codec::decode_version(FORMAT, body).map_err(StoreError::Unreadable)
-        }
+        Some((&FORMAT, body)) => codec::decode_version(FORMAT, body)
+            .map_err(|error| StoreError::Unreadable(error.to_string())),
         _ => {
             Err(StoreError::Unreadable("a write has an unknown format; upgrade this daemon".into()))
         }
@@ -180,6 +182,9 @@ impl Write {
             }
             Operation::RevisedCommit(requests) => {
                 return metered_commit(cx, catalog, tx, requests, Rules::Revised);
+            }
+            Operation::CorrectedCommit(requests) => {
+                return metered_commit(cx, catalog, tx, requests, Rules::Corrected);
             }
             Operation::Register { host, port, flags, cluster_id } => {
                 let request = RegisterController {

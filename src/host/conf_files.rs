@@ -14,9 +14,8 @@ use std::sync::Arc;
 use flurm_base::sync::Mutex;
 use flurm_conf::associations::{self, Associations, Parsed};
 use flurm_conf::{
-    BurstConf, CgroupConf, Conf, ConfDetails, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf,
-    FlurmDetails, GresConf, HelpersConf, JobContainerConf, Loader, MpiConf, OciConf, ResourcesConf,
-    Topologies,
+    BurstConf, CgroupConf, Conf, DbdConf, Diagnostic, FILE_BYTES_MAX, FlurmConf, GresConf,
+    HelpersConf, JobContainerConf, Loader, MpiConf, OciConf, ResourcesConf, Topologies,
 };
 use flurm_rt::{Env, Fs};
 
@@ -25,9 +24,9 @@ const READS_MAX: usize = 2 * flurm_conf::FILES_MAX;
 /// Cache capacity per file type.
 const CACHED_MAX: usize = 4;
 
-static CONFS: ParseCache<ConfFile> = ParseCache::new();
+static CONFS: ParseCache<Conf> = ParseCache::new();
 static ASSOCIATIONS: ParseCache<Parsed> = ParseCache::new();
-static FLURM_CONFS: ParseCache<FlurmFile> = ParseCache::new();
+static FLURM_CONFS: ParseCache<FlurmConf> = ParseCache::new();
 static DBD_CONFS: ParseCache<DbdConf> = ParseCache::new();
 static GRES_CONFS: ParseCache<GresConf> = ParseCache::new();
 static CGROUP_CONFS: ParseCache<CgroupConf> = ParseCache::new();
@@ -40,7 +39,7 @@ static TOPOLOGIES: ParseCache<Topologies> = ParseCache::new();
 
 /// Why a configuration file cannot be loaded.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ConfError {
+pub enum ConfError {
     #[error("{path}: {source}")]
     Open { path: PathBuf, source: io::Error },
     #[error("the configuration includes more than {READS_MAX} files")]
@@ -48,14 +47,6 @@ pub(crate) enum ConfError {
     #[error("{}", joined(.0))]
     Invalid(Vec<Diagnostic>),
 }
-
-flurm_base::into_string!(ConfError);
-
-/// The settings of slurm.conf.
-type ConfFile = (Arc<Conf>, Arc<ConfDetails>);
-
-/// The settings of flurm.conf.
-type FlurmFile = (Arc<FlurmConf>, Arc<FlurmDetails>);
 
 /// A file's path and its text or read error.
 type File = (String, Result<String, String>);
@@ -115,21 +106,9 @@ impl<T> ParseCache<T> {
 
 /// Reads slurm.conf at `path`.
 pub(crate) async fn read_conf<E: Env>(env: &E, path: &Path) -> Result<Arc<Conf>, ConfError> {
-    Ok(read_conf_with_details(env, path).await?.0)
-}
-
-/// Like [`read_conf`], with the settings that [`Conf`] has no field for.
-pub(crate) async fn read_conf_with_details<E: Env>(
-    env: &E,
-    path: &Path,
-) -> Result<ConfFile, ConfError> {
-    let parse = |load: Loader<'_>, root: &str| {
-        let (conf, details) = flurm_conf::parse_with_details(load, root)?;
-        Ok((Arc::new(conf), Arc::new(details)))
-    };
-    let file = read(env, path, None, &CONFS, parse).await?;
-    warn(&file.0.warnings);
-    Ok(ConfFile::clone(&file))
+    let conf = read(env, path, None, &CONFS, flurm_conf::parse).await?;
+    warn(&conf.warnings);
+    Ok(conf)
 }
 
 /// Reads helpers.conf beside slurm.conf, if `NodeFeaturesPlugins` uses it.
@@ -176,24 +155,20 @@ pub(crate) async fn read_flurm_conf<E: Env>(
     env: &E,
     conf_path: &Path,
     conf: &Arc<Conf>,
-) -> Result<FlurmFile, ConfError> {
+) -> Result<Arc<FlurmConf>, ConfError> {
     let path = conf_path.with_file_name("flurm.conf");
-    let parse = |load: Option<Loader<'_>>, root: &str| {
-        let (flurm, details) = FlurmConf::parse_with_details(load, root, conf)?;
-        Ok((Arc::new(flurm), Arc::new(details)))
-    };
     if !exists(env, &path).await? {
-        if let Next::Whole(file) = FLURM_CONFS.after(&[], Some(conf)) {
-            return Ok(FlurmFile::clone(&file));
+        if let Next::Whole(flurm) = FLURM_CONFS.after(&[], Some(conf)) {
+            return Ok(flurm);
         }
-        let file = parse(None, "flurm.conf").map_err(ConfError::Invalid)?;
-        FLURM_CONFS.keep(Vec::new(), Some(conf), &Arc::new(file.clone()));
-        return Ok(file);
+        let flurm = Arc::new(FlurmConf::without_file(conf).map_err(ConfError::Invalid)?);
+        FLURM_CONFS.keep(Vec::new(), Some(conf), &flurm);
+        return Ok(flurm);
     }
-    let file =
-        read(env, &path, Some(conf), &FLURM_CONFS, |load, root| parse(Some(load), root)).await?;
-    warn(&file.0.warnings);
-    Ok(FlurmFile::clone(&file))
+    let parse = |load: Loader<'_>, root: &str| FlurmConf::parse(load, root, conf);
+    let flurm = read(env, &path, Some(conf), &FLURM_CONFS, parse).await?;
+    warn(&flurm.warnings);
+    Ok(flurm)
 }
 
 /// Reads associations.conf beside slurm.conf, where there is one.
@@ -350,7 +325,7 @@ async fn read<E: Env, T>(
     for _ in 0..READS_MAX {
         let bytes = env.fs().read(Path::new(&wanted), FILE_BYTES_MAX).await;
         let text =
-            bytes.map_err(|error| error.to_string()).and_then(|bytes| flurm_conf::decode(&bytes));
+            bytes.and_then(|bytes| flurm_conf::decode(&bytes)).map_err(|error| error.to_string());
         files.push((wanted, text));
         wanted = match known.after(&files, basis) {
             Next::Whole(value) => return Ok(value),
@@ -376,10 +351,10 @@ fn try_parse<T>(
 ) -> (Result<T, Vec<Diagnostic>>, Option<String>) {
     let missing = RefCell::new(None);
     let load = |path: &str| match files.iter().find(|(name, _)| name == path) {
-        Some((_, text)) => text.clone(),
+        Some((_, text)) => text.clone().map_err(io::Error::other),
         None => {
             missing.borrow_mut().get_or_insert_with(|| path.to_owned());
-            Err("not read yet".into())
+            Err(io::Error::other("not read yet"))
         }
     };
     let parsed = parse(&load, root);

@@ -8,7 +8,6 @@
 pub mod admin;
 mod auth;
 mod captured;
-mod compat;
 mod conf_files;
 pub mod configless;
 pub mod controller;
@@ -42,11 +41,8 @@ pub use auth::settings::{ProcessIdentity, Role};
 pub use auth::slurm_token;
 pub use controller::replica::Replica;
 pub use log_control::{LogControl, LogLevels};
-pub use net::client as inquiry;
+pub use net::client::Caller;
 pub use notify::Notify;
 pub use planted_panics::{PlantedPanics, PlantedPanicsError};
 pub use setup::Setup;
 pub use stepd::mpi::pmix_server;
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -17,31 +17,23 @@ pub(crate) const READY: &str = "ready";
 
 /// Why `plugstack.conf` and the files that it includes cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PlugStackError {
+pub enum PlugStackError {
+    /// The includes of this file form a cycle, or are too many.
     #[error("{0} includes itself or more than {FILES_MAX} files")]
     TooManyFiles(String),
-    #[error("could not read {path}: {source}")]
-    Read { path: String, source: io::Error },
-    #[error("could not list {dir}: {source}")]
-    List { dir: String, source: io::Error },
+    /// This file is unreadable.
+    #[error("could not read {0}: {1}")]
+    Read(String, #[source] io::Error),
+    /// This directory of an `include` is unreadable.
+    #[error("could not list {0}: {1}")]
+    List(String, #[source] io::Error),
 }
-
-flurm_base::into_string!(PlugStackError);
 
 /// Returns the configured plugins, in order, and the warnings about invalid lines.
 ///
 /// # Errors
 /// A file exists but is unreadable, or the includes do not end.
 pub async fn read<E: Env>(
-    env: &E,
-    conf: &Conf,
-    conf_path: &Path,
-) -> Result<(Vec<Plugin>, Vec<Diagnostic>), String> {
-    Ok(load(env, conf, conf_path).await?)
-}
-
-/// Like [`read`], with a typed error.
-pub(crate) async fn load<E: Env>(
     env: &E,
     conf: &Conf,
     conf_path: &Path,
@@ -71,7 +63,7 @@ pub(crate) async fn load<E: Env>(
                 Ok(bytes) => bytes,
                 Err(error) if is_absent(&error) => continue,
                 Err(error) => {
-                    return Err(PlugStackError::Read { path: path.clone(), source: error });
+                    return Err(PlugStackError::Read(path.clone(), error));
                 }
             };
             let file = PlugStack::parse(&flurm_base::text::from_bytes(&bytes), path);
@@ -100,7 +92,7 @@ async fn expand<E: Env>(env: &E, glob: &str) -> Result<Vec<String>, PlugStackErr
             let entries = match env.fs().list(&Path::new(".").join(&dir)).await {
                 Ok(entries) => entries,
                 Err(error) if is_absent(&error) => continue,
-                Err(error) => return Err(PlugStackError::List { dir: dir.clone(), source: error }),
+                Err(error) => return Err(PlugStackError::List(dir.clone(), error)),
             };
             let found = entries.iter().filter(|entry| matches(pattern, &entry.name));
             paths.extend(found.map(|entry| format!("{dir}{}{slash}", entry.name)));

@@ -1,7 +1,6 @@
 //! Converts the state that slurmctld has saved to FLURM's, brings it up to date for the way back,
 //! and compares the listings of both. Does no I/O.
 
-mod compat;
 pub mod export;
 #[cfg(test)]
 mod fixtures;

@@ -10,12 +10,10 @@ mod assoc;
 mod cluster;
 mod codec;
 mod command;
-mod compat;
-mod compat_rules;
 mod config;
-mod encoding;
 mod federation;
 mod job;
+mod legacy;
 mod names;
 mod node;
 mod outbox;
@@ -26,6 +24,7 @@ mod refusal;
 mod reservation;
 mod resources;
 mod run_times;
+mod sentinels;
 mod services;
 pub mod shape;
 mod signals;
@@ -41,38 +40,38 @@ pub use assoc::in_use::{InUse, QosInUse};
 pub use assoc::limits::{JobLimits, LimitOwner, LimitUsage, LimitViolation};
 pub use assoc::usage::Usage;
 pub use assoc::usage_reset::UsageReset;
+pub use cluster::access::{AccessChange, Membership};
 pub use cluster::data::DataGrowth;
 pub use cluster::epoch::{JOB_IDS_SKIPPED_PER_DAY, NewEpoch};
 pub use cluster::import::Import;
 pub use cluster::orders::Order;
-pub use cluster::receipts::{Receipt, RequestId, RequestPart};
+pub(crate) use cluster::receipts::RequestPart;
+pub use cluster::receipts::{Receipt, ReceiptPart, RequestId};
 pub use cluster::snapshot::{SnapshotDecoder, SnapshotEncoder};
 pub use cluster::submit_keys::SubmitKey;
-pub use cluster::version::{
-    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_FAULTS,
-    CLUSTER_VERSION_LEASES, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_OLDEST,
-    CLUSTER_VERSION_PACKING, CLUSTER_VERSION_POLICY, CLUSTER_VERSION_RUN_TIMES,
-    CLUSTER_VERSION_SHAPES, ClusterAct,
-};
+pub use cluster::version::{CLUSTER_VERSION_ACCESS, CLUSTER_VERSION_OLDEST, ClusterAct};
 pub use cluster::{Cluster, Updated};
 pub use codec::{CodecError, FORMAT_VERSION};
-pub use command::addition::{Addition, SettingDetails};
 pub use command::changes::{JobChanges, NodeChanges, NodeStateChange, PriorityChange, TresChanges};
 pub use command::reply::{Applied, Event, Reply, StartRefusal, TaskOutcome};
 pub use command::stamp::Stamp;
-pub use command::{Actor, BatchEnd, Command, DownCause, Placement, RequeueFlags, Start, TaskAct};
+pub use command::{
+    Actor, BatchEnd, Command, DownCause, Operation, Placement, RequeueFlags, Start, TaskAct,
+};
 pub use config::admission::AdmissionLimits;
+pub use config::details::SettingDetails;
 pub use config::history::{CONFIG_HISTORY_MAX, ConfigRecord};
 pub use config::job_defaults::JobDefaults;
 pub use config::origin::FilesStamp;
+pub use config::overrides::Overridable;
 pub use config::partition::{OverSubscribe, Partition, PartitionConf, PartitionState};
 pub use config::settings::{
     BurstRules, Config, ControllerConf, EnforcePartLimits, KeepPartitions, ReturnToService, Select,
     SelectUnit, Settings,
 };
+pub use config::settings::{ExpeditedRules, FabricRules, PartitionTopology};
 pub use config::snapshot::ConfigSnapshot;
 pub use config::tuning::{Tune, Tuning};
-pub use encoding::{Annotation, Extension, Key, annotation, extension, values};
 pub use federation::exchange::{
     BATCH_ENTRIES_MAX, BatchEntry, Exchange, JobBatch, Notice, Offer, Offered, Position,
 };
@@ -80,14 +79,14 @@ pub use federation::membership::{Federation, Member, member_bit, member_states, 
 pub use federation::record::{
     FederatedJob, Origin, RemoteEnd, RemoteRequeue, Role, Sibling, Stage,
 };
-pub use federation::{CLUSTER_VERSION_FEDERATION, FederationAct, Peer};
-pub use flurm_base::slurm::spare_bits::{NODES_ARE_CANDIDATES, QOS_GRANTED};
+pub use federation::{FederationAct, Peer};
 pub use job::array::task_set::TaskSet;
 pub use job::array::{ArrayIndex, ArrayIndexCopy, ArrayRequest, JobArray};
 pub use job::dependency::remote::Question;
 pub use job::dependency::{
     Dependencies, Dependency, DependencyKind, DependencyState, DependencyTasks,
 };
+pub use job::details::{Cancelled, DetailFields, Float, RequestDetails};
 pub use job::evaluation::Evaluation;
 pub use job::expedite::lease::{LeaseHolder, LeaseTerms, Witness};
 pub use job::het::{COMPONENTS_MAX, Het};
@@ -105,6 +104,7 @@ pub use job::{
     Allocation, EndCause, Hold, Job, JobBase, JobFlags, Launch, NodeAllocation,
     NodeAllocationState, SignalRequest,
 };
+pub use legacy::is_legacy_format;
 pub use names::{NodeName, PartitionName};
 pub use node::changeable::ReportedFeatures;
 pub use node::details::NodeSettings;
@@ -123,7 +123,8 @@ pub use outbox::record::{
 };
 pub use outbox::usage::{StepUsage, TaskUsage, TresUsage};
 pub use outbox::{OUTBOX_BYTES_MAX, Outbox, OutboxAct, Queue, Recording, Storage, store_flags};
-pub use packing::{CommandTexts, Packing};
+pub(crate) use packing::CommandTexts;
+pub use packing::Packing;
 pub use priority::fairshare::{FairShare, standings};
 pub use priority::multifactor::calculator::{Factors, PriorityCalculator};
 pub use priority::multifactor::{Multifactor, priority_flags};
@@ -169,5 +170,4 @@ pub use step::{
     step_flags,
 };
 
-#[doc(hidden)]
-pub use crate::compat::root::*;
+use legacy::versions::*;

@@ -379,4 +379,6 @@ reasons! {
     AssocMaxSubmitJobs = 70 "AssocMaxSubmitJobLimit",
     /// All channels of `switch/nvidia_imex` are in use.
     ImexChannels = 17 "NvidiaImexChannels",
+    /// `max_powered_nodes`, from cluster version 28.
+    MaxPoweredNodes = 219 "MaxPoweredUpNodes",
 }

@@ -8,8 +8,8 @@ use crate::shape::step::StepOptions;
 use crate::{
     Actor, Applied, Batch, BatchEnd, CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, Config,
     Event, FORMAT_VERSION, Job, JobChanges, JobSpec, Limit, Memory, NodeChanges, NodeConf,
-    NodeFacts, NodeName, NodeStateChange, PartitionConf, PartitionName, Placement, PriorityChange,
-    Refusal, Reply, RequeueFlags, Settings, Size, Start, StepSpec,
+    NodeFacts, NodeName, NodeStateChange, Operation, PartitionConf, PartitionName, Placement,
+    PriorityChange, Refusal, Reply, RequeueFlags, Settings, Size, Start, StepSpec,
 };
 
 pub(crate) const ROOT: Actor = Actor { uid: 0, privileged: true };
@@ -109,7 +109,7 @@ impl Fixture {
 
     /// The cluster from which the golden snapshots were made.
     pub(crate) fn golden() -> Self {
-        Self::configured(crate::CLUSTER_VERSION_OLDEST, golden_config(2))
+        Self::configured(crate::CLUSTER_VERSION_FIRST, golden_config(2))
     }
 
     fn configured(version: u8, config: Config) -> Self {
@@ -132,7 +132,7 @@ impl Fixture {
 
     /// Raises the cluster version.
     pub(crate) fn finalize(&mut self, version: u8) {
-        let command = Command::OfCluster { at: self.now, act: ClusterAct::Finalize(version) };
+        let command = Operation::OfCluster { act: ClusterAct::Finalize(version) }.at(self.now);
         assert_eq!(self.apply(&command).reply, Reply::Done);
     }
 
@@ -152,12 +152,12 @@ impl Fixture {
     ) -> Result<Command, Refusal> {
         let (at, mut spec) = (self.now, Box::new(spec));
         if self.cluster.version() < CLUSTER_VERSION_SHAPES {
-            return Ok(Command::CreateStep { at, job, key, spec });
+            return Ok(Operation::PlaceStep { job, key, spec, options: None, launch: None }.at(at));
         }
         let plane_size = Some(spec.plane_size).filter(|size| *size > 0);
         let mut options = Box::new(StepOptions { plane_size, ..StepOptions::default() });
         self.cluster.resolve_step(self.job(job), &mut spec, &mut options)?;
-        Ok(Command::PlaceStep { at, job, key, spec, options })
+        Ok(Operation::PlaceStep { job, key, spec, options: Some(options), launch: None }.at(at))
     }
 
     /// Applies a command and checks the invariants.
@@ -174,7 +174,7 @@ impl Fixture {
 
     pub(crate) fn configure(&mut self, config: Config) -> Reply {
         let at = self.now;
-        self.apply(&Command::Configure { at, config: Box::new(config) }).reply
+        self.apply(&Operation::configure(Box::new(config)).at(at)).reply
     }
 
     pub(crate) fn try_submit(&mut self, spec: JobSpec) -> Result<JobId, Refusal> {
@@ -188,7 +188,7 @@ impl Fixture {
         spec: JobSpec,
     ) -> Result<JobId, Refusal> {
         let at = self.now;
-        match self.apply(&Command::Submit { at, key, by, spec: Box::new(spec) }).reply {
+        match self.apply(&Operation::submit(key, by, Box::new(spec)).at(at)).reply {
             Reply::Submitted { job, .. } => Ok(job),
             Reply::Refused(refusal) => Err(refusal),
             other => panic!("a submission was answered with {other:?}"),
@@ -225,7 +225,7 @@ impl Fixture {
 
     pub(crate) fn schedule(&mut self, starts: Vec<Start>) -> Reply {
         let at = self.now;
-        self.apply(&Command::Schedule { at, starts, reasons: Vec::new() }).reply
+        self.apply(&Operation::schedule(starts, Vec::new()).at(at)).reply
     }
 
     pub(crate) fn starts(&mut self, id: JobId, nodes: &[&str]) {
@@ -237,7 +237,7 @@ impl Fixture {
 
     pub(crate) fn launches(&mut self, id: JobId, node: &str) -> Reply {
         let (at, attempt, node) = (self.now, self.attempt(id), name(node));
-        self.apply(&Command::LaunchConfirmed { at, job: id, attempt, node }).reply
+        self.apply(&Operation::LaunchConfirmed { job: id, attempt, node }.at(at)).reply
     }
 
     pub(crate) fn runs(&mut self, node: &str) -> JobId {
@@ -249,7 +249,7 @@ impl Fixture {
 
     pub(crate) fn ends(&mut self, id: JobId, node: &str, status: u32) -> Reply {
         let end = self.end_of(id, node, status);
-        self.apply(&Command::BatchComplete { at: self.now, end }).reply
+        self.apply(&Operation::batch_complete(end).at(self.now)).reply
     }
 
     pub(crate) fn end_of(&self, id: JobId, node: &str, status: u32) -> BatchEnd {
@@ -271,37 +271,37 @@ impl Fixture {
 
     pub(crate) fn epilog_of(&mut self, job: JobId, attempt: AttemptId, node: &str) -> Applied {
         let (at, node) = (self.now, name(node));
-        self.apply(&Command::EpilogComplete { at, job, attempt, node, rc: 0 })
+        self.apply(&Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at))
     }
 
     pub(crate) fn cancels(&mut self, job: JobId, by: Actor) -> Reply {
         let at = self.now;
-        self.apply(&Command::Kill { at, job, by, signal: 9, flags: 0 }).reply
+        self.apply(&Operation::Kill { job, by, signal: 9, flags: 0 }.at(at)).reply
     }
 
     pub(crate) fn suspends(&mut self, job: JobId) -> Reply {
         let at = self.now;
-        self.apply(&Command::Suspend { at, job, by: ROOT, resume: false }).reply
+        self.apply(&Operation::Suspend { job, by: ROOT, resume: false }.at(at)).reply
     }
 
     pub(crate) fn resumes(&mut self, job: JobId) -> Reply {
         let at = self.now;
-        self.apply(&Command::Suspend { at, job, by: ROOT, resume: true }).reply
+        self.apply(&Operation::Suspend { job, by: ROOT, resume: true }.at(at)).reply
     }
 
     pub(crate) fn tops(&mut self, by: Actor, jobs: &[JobId]) -> Reply {
         let (at, jobs) = (self.now, jobs.to_vec());
-        self.apply(&Command::Top { at, by, jobs }).reply
+        self.apply(&Operation::Top { by, jobs }.at(at)).reply
     }
 
     pub(crate) fn requeues(&mut self, job: JobId) -> Reply {
         let (at, flags) = (self.now, RequeueFlags::default());
-        self.apply(&Command::Requeue { at, job, by: ALICE, flags }).reply
+        self.apply(&Operation::Requeue { job, by: ALICE, flags }.at(at)).reply
     }
 
     pub(crate) fn updates(&mut self, job: JobId, by: Actor, changes: JobChanges) -> Reply {
         let (at, changes) = (self.now, Box::new(changes));
-        self.apply(&Command::Update { at, job, by, changes }).reply
+        self.apply(&Operation::update(job, by, changes).at(at)).reply
     }
 
     pub(crate) fn holds(&mut self, job: JobId, by: Actor) -> Reply {
@@ -325,20 +325,25 @@ impl Fixture {
         running: &[(JobId, AttemptId)],
     ) -> Reply {
         let (at, node, facts) = (self.now, name(node), Box::new(facts));
-        self.apply(&Command::NodeRegistered { at, node, facts, running: running.to_vec() }).reply
+        self.apply(
+            &Operation::NodeRegistered { node, facts, running: running.to_vec(), features: None }
+                .at(at),
+        )
+        .reply
     }
 
     pub(crate) fn times_out(&mut self, node: &str) {
         let (at, node) = (self.now, name(node));
         let cause = crate::DownCause::Silence;
-        assert_eq!(self.apply(&Command::NodeDown { at, node, cause }).reply, Reply::Done);
+        assert_eq!(self.apply(&Operation::NodeDown { node, cause }.at(at)).reply, Reply::Done);
     }
 
     pub(crate) fn operator(&mut self, node: &str, state: NodeStateChange) -> Reply {
         let (at, node) = (self.now, name(node));
         let reason = Some(String::from("by hand"));
         let changes = NodeChanges { state: Some(state), reason, ..NodeChanges::default() };
-        self.apply(&Command::UpdateNode { at, node, by: ROOT, changes: Box::new(changes) }).reply
+        self.apply(&Operation::UpdateNode { node, by: ROOT, changes: Box::new(changes) }.at(at))
+            .reply
     }
 
     /// The job's base state, with its COMPLETING flag.

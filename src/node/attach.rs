@@ -45,7 +45,7 @@ impl AttachOrder {
     ///
     /// # Errors
     /// The record is corrupt or has another kind or format.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(ORDER_KIND, FORMAT, bytes)
     }
 }
@@ -80,7 +80,7 @@ impl Attached {
     ///
     /// # Errors
     /// The record is corrupt or has another kind or format.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(ANSWER_KIND, FORMAT, bytes)
     }
 }

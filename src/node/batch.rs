@@ -20,7 +20,7 @@ pub const MEM_PER_CPU: u64 = flurm_base::slurm::MEM_PER_CPU;
 /// Duration reported for a job without a time limit (`job_end_time_reset`).
 const UNLIMITED: Span = Span::secs(365 * 24 * 60 * 60);
 /// Longest environment entry passed to a job, in bytes: the kernel's own limit for one string.
-const ENTRY_MAX: usize = 128 * 1024;
+pub const ENTRY_MAX: usize = 128 * 1024;
 
 const LAUNCH_KIND: [u8; 6] = *b"FLMLCH";
 const LAUNCH_FORMAT: u16 = 6;
@@ -323,7 +323,7 @@ impl BatchOrder {
     }
 
     /// Decodes a launch record; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode_since(LAUNCH_KIND, LAUNCH_FORMAT_RELEASED..=LAUNCH_FORMAT, bytes)
     }
 }
@@ -352,7 +352,7 @@ impl BatchEnd {
     }
 
     /// Decodes an exit record; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(EXIT_KIND, EXIT_FORMAT, bytes)
     }
 }

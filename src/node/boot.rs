@@ -82,7 +82,7 @@ impl BootRecord {
     }
 
     /// Decodes a record. Corruption is an error.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(KIND, FORMAT, bytes)
     }
 }

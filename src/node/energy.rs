@@ -114,7 +114,7 @@ impl Meter {
     }
 
     /// Decodes the meter's state; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(KIND, FORMAT, bytes)
     }
 }

@@ -460,7 +460,7 @@ impl Ledger {
 
     /// Decodes a ledger of any known format. Corruption is an error: a node must not guess what it
     /// has run.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         let older: BeforeScripts = match record::format_of(bytes) {
             Some(FORMAT_OLDEST) => {
                 let oldest: Oldest = record::decode(KIND, FORMAT_OLDEST, bytes)?;

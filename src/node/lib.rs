@@ -5,7 +5,6 @@ pub mod attach;
 pub mod batch;
 pub mod binding;
 pub mod boot;
-mod compat;
 pub mod connection;
 pub mod cpu_frequency;
 pub mod devices;
@@ -20,6 +19,7 @@ pub mod machine;
 pub mod multi_prog;
 pub mod namespace;
 pub mod oci;
+pub mod output;
 pub mod pattern;
 pub mod pmi;
 pub mod pmix;
@@ -33,6 +33,3 @@ pub mod termination;
 pub mod trial;
 pub mod usage;
 pub mod x11;
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -1,11 +1,28 @@
 //! The configuration of `srun --multi-prog`: which task runs what (srun(1), "MULTIPLE PROGRAM
 //! CONFIGURATION").
 
+/// Why a `--multi-prog` configuration gives a task no command.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// The launch request has none.
+    #[error("missing --multi-prog configuration")]
+    Missing,
+    /// The line with this number has no command.
+    #[error("Invalid MPMD configuration line {0}")]
+    Line(u32),
+    /// This command cannot be split into words.
+    #[error("Program arguments specification format invalid: {0}")]
+    Arguments(String),
+    /// No line names this task.
+    #[error("Program for task rank {0} not specified.")]
+    NoProgram(u32),
+}
+
 /// Returns the program and arguments of a task.
 ///
 /// # Errors
 /// The configuration is invalid or has no line for the task.
-pub fn argv(config: &str, task: u32) -> Result<Vec<String>, String> {
+pub fn argv(config: &str, task: u32) -> Result<Vec<String>, Error> {
     // A trailing backslash continues the line.
     let joined = config.replace("\\\n", "");
     for (line, number) in joined.lines().zip(1..) {
@@ -14,19 +31,19 @@ pub fn argv(config: &str, task: u32) -> Result<Vec<String>, String> {
             continue;
         }
         let cut = line.find(char::is_whitespace);
-        let cut = cut.ok_or_else(|| format!("Invalid MPMD configuration line {number}"))?;
+        let cut = cut.ok_or(Error::Line(number))?;
         let (tasks, command) = line.split_at(cut);
         if let Some(offset) = offset_in(tasks, task) {
             let command = command.trim_start();
-            let invalid = || format!("Program arguments specification format invalid: {command}");
+            let invalid = || Error::Arguments(command.to_owned());
             let words = words(command, task, offset).ok_or_else(invalid)?;
             if words.is_empty() {
-                return Err(format!("Invalid MPMD configuration line {number}"));
+                return Err(Error::Line(number));
             }
             return Ok(words);
         }
     }
-    Err(format!("Program for task rank {task} not specified."))
+    Err(Error::NoProgram(task))
 }
 
 /// Returns the task's offset in a rank list such as `0`, `1-3`, `5,7` or `*`.
@@ -100,8 +117,8 @@ mod tests {
 
     #[test]
     fn invalid_configurations_are_rejected() {
-        assert!(argv("0 a\n", 1).unwrap_err().contains("task rank 1 not specified"));
-        assert!(argv("0\n", 0).unwrap_err().contains("line 1"));
+        assert!(argv("0 a\n", 1).unwrap_err().to_string().contains("task rank 1 not specified"));
+        assert!(argv("0\n", 0).unwrap_err().to_string().contains("line 1"));
         assert!(argv("0 echo 'a\n", 0).is_err());
     }
 }

@@ -13,15 +13,20 @@ pub const HOLDER: &str = ".ns";
 /// The one private directory that is a new tmpfs instead of a directory in `BasePath`.
 const SHARED_MEMORY: &str = "/dev/shm";
 
+/// A `NamespaceType` other than tmpfs.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("NamespaceType={0} is not supported; use namespace/tmpfs")]
+pub struct UnsupportedType(String);
+
 /// Returns whether jobs get private directories.
 ///
 /// # Errors
 /// `NamespaceType` names a plugin that FLURM does not implement.
-pub fn is_configured(conf: &Conf) -> Result<bool, String> {
+pub fn is_configured(conf: &Conf) -> Result<bool, UnsupportedType> {
     match conf.text("NamespaceType") {
         "" => Ok(false),
         name if name.rsplit('/').next() == Some("tmpfs") => Ok(true),
-        name => Err(format!("NamespaceType={name} is not supported; use namespace/tmpfs")),
+        name => Err(UnsupportedType(name.to_owned())),
     }
 }
 
@@ -74,7 +79,7 @@ impl JobNamespace {
     ///
     /// # Errors
     /// The record is corrupt or has another kind or format.
-    pub fn decode(bytes: &[u8]) -> Result<Option<Self>, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Option<Self>, record::Error> {
         record::decode(KIND, FORMAT, bytes)
     }
 }

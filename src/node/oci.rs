@@ -45,6 +45,20 @@ pub struct Task<'a> {
     pub terminal: bool,
 }
 
+/// Why the configuration of the bundle at a path is unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum BundleError {
+    /// It is not JSON.
+    #[error("{0}/{CONFIG}: {1}")]
+    Json(String, #[source] serde_json::Error),
+    /// It names no root file system.
+    #[error("{0}/{CONFIG} has no root.path")]
+    NoRoot(String),
+    /// A member has the wrong type.
+    #[error("{0}/{CONFIG} is not a valid OCI configuration")]
+    Invalid(String),
+}
+
 /// Command and files that start a task's container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Start {
@@ -84,10 +98,11 @@ impl Task<'_> {
         config: Option<&str>,
         environment: &[String],
         keeps: &dyn Fn(&str) -> bool,
-    ) -> Result<Start, String> {
+    ) -> Result<Start, BundleError> {
+        let bundle = || self.bundle.to_owned();
         let read = |text| serde_json::from_str::<Value>(text);
         let config = config.map(read).transpose();
-        let config = config.map_err(|error| format!("{}/{CONFIG}: {error}", self.bundle))?;
+        let config = config.map_err(|error| BundleError::Json(bundle(), error))?;
         let mut variables = BTreeMap::new();
         let own = config.as_ref().and_then(|config| config.pointer("/process/env")?.as_array());
         let own = own.into_iter().flatten().filter_map(Value::as_str);
@@ -99,14 +114,13 @@ impl Task<'_> {
         let variables = variables.into_iter().map(|(name, value)| format!("{name}={value}"));
         let environment: Vec<String> = variables.filter(|entry| keeps(entry)).collect();
         let mut files = Vec::new();
-        let invalid = |problem: &str| format!("{}/{CONFIG} {problem}", self.bundle);
         let root = match &config {
-            Some(config) => self.root(config).ok_or_else(|| invalid("has no root.path"))?,
+            Some(config) => self.root(config).ok_or_else(|| BundleError::NoRoot(bundle()))?,
             None => self.bundle.to_owned(),
         };
         if let Some(config) = config {
             let config = self.rewrite_config(conf, config, &root, &environment);
-            let config = config.ok_or_else(|| invalid("is not a valid OCI configuration"))?;
+            let config = config.ok_or_else(|| BundleError::Invalid(bundle()))?;
             files.push((CONFIG, config.to_string().into_bytes()));
         }
         if let Some(bytes) = env_file_bytes(conf.env_file, &environment) {
@@ -321,7 +335,7 @@ mod tests {
         for text in ["", "[]", "{}", r#"{"root":{"path":"r"},"process":[]}"#] {
             let refused = task(&argv).start(&conf, Some(text), &[], &|_| true);
             assert!(
-                refused.is_err_and(|error| error.starts_with("/images/a/config.json")),
+                refused.is_err_and(|error| error.to_string().starts_with("/images/a/config.json")),
                 "{text}"
             );
         }

@@ -216,7 +216,7 @@ impl JobFacts {
     ///
     /// # Errors
     /// The record is corrupt or has another kind or format.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(FACTS_KIND, FACTS_FORMAT, bytes)
     }
 }
@@ -311,9 +311,6 @@ pub fn task_prolog_said(output: &str, environment: &[String]) -> TaskPrologOutpu
     let environment = env.into_iter().map(|(key, value)| format!("{key}={value}")).collect();
     TaskPrologOutput { print, environment }
 }
-
-#[doc(hidden)]
-pub use crate::compat::programs::*;
 
 #[cfg(test)]
 mod tests {

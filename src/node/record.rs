@@ -7,6 +7,26 @@ use serde::de::DeserializeOwned;
 
 const HEAD: usize = 12;
 
+/// Why a record cannot be decoded.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum Error {
+    /// It has no complete header.
+    #[error("record is too short")]
+    Short,
+    /// It is not of this kind.
+    #[error("not a record of kind {}", String::from_utf8_lossy(.0))]
+    Kind([u8; 6]),
+    /// The format found and the one expected.
+    #[error("record has format {0}, this program reads {1}")]
+    Format(u16, u16),
+    /// Its checksum is wrong.
+    #[error("record is corrupt (checksum)")]
+    Checksum,
+    /// Its value cannot be decoded.
+    #[error("record is corrupt: {0}")]
+    Value(#[from] flurm_base::codec::Error),
+}
+
 /// Encodes a value as a record.
 pub fn encode<T: Serialize>(kind: [u8; 6], format: u16, value: &T) -> Vec<u8> {
     let body = flurm_base::codec::encode(value);
@@ -29,28 +49,27 @@ pub fn decode_since<T: DeserializeOwned>(
     kind: [u8; 6],
     formats: RangeInclusive<u16>,
     bytes: &[u8],
-) -> Result<T, String> {
+) -> Result<T, Error> {
     let known = format_of(bytes).filter(|found| formats.contains(found));
     decode(kind, known.unwrap_or(*formats.end()), bytes)
 }
 
 /// Decodes a record. A wrong kind, a wrong format or corruption is an error: a node must not guess
 /// its state.
-pub fn decode<T: DeserializeOwned>(kind: [u8; 6], format: u16, bytes: &[u8]) -> Result<T, String> {
-    let head = bytes.get(..HEAD).ok_or("record is too short")?;
+pub fn decode<T: DeserializeOwned>(kind: [u8; 6], format: u16, bytes: &[u8]) -> Result<T, Error> {
+    let head = bytes.get(..HEAD).ok_or(Error::Short)?;
     if head[..6] != kind {
-        return Err(format!("not a record of kind {}", String::from_utf8_lossy(&kind)));
+        return Err(Error::Kind(kind));
     }
     let found = u16::from_be_bytes([head[6], head[7]]);
     if found != format {
-        return Err(format!("record has format {found}, this program reads {format}"));
+        return Err(Error::Format(found, format));
     }
     let body = &bytes[HEAD..];
     if crc32c::crc32c(body).to_be_bytes() != head[8..HEAD] {
-        return Err("record is corrupt (checksum)".into());
+        return Err(Error::Checksum);
     }
-    let value = flurm_base::codec::decode_version(u8::try_from(found).unwrap_or(u8::MAX), body);
-    value.map_err(|error| format!("record is corrupt: {error}"))
+    Ok(flurm_base::codec::decode_version(u8::try_from(found).unwrap_or(u8::MAX), body)?)
 }
 
 #[cfg(test)]
@@ -79,6 +98,6 @@ mod tests {
         let read = |bytes: Vec<u8>| decode_since(*b"KIND..", 2..=3, &bytes);
         assert_eq!(read(encode(*b"KIND..", 2, &5_u8)), Ok(Value(5, 0)));
         assert_eq!(read(encode(*b"KIND..", 3, &(5_u8, 6_u8))), Ok(Value(5, 6)));
-        assert!(read(encode(*b"KIND..", 4, &(5_u8, 6_u8))).unwrap_err().contains("has format 4"));
+        assert_eq!(read(encode(*b"KIND..", 4, &(5_u8, 6_u8))), Err(Error::Format(4, 3)));
     }
 }

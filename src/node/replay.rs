@@ -40,9 +40,6 @@ impl ReplayCache {
     }
 }
 
-#[doc(hidden)]
-pub use crate::compat::replay::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,6 +21,12 @@ pub fn soft_limits(environment: &[String], memory_mb: u64) -> Vec<(String, u64)>
     limits
 }
 
+/// Returns the limit of a task's address space in bytes: `VSizeFactor` percent of its step's memory.
+pub fn address_space_max(conf: &flurm_conf::Conf, memory_mb: u64) -> Option<u64> {
+    let bytes = memory_mb.saturating_mul(1 << 20).saturating_mul(conf.number("VSizeFactor")?) / 100;
+    (bytes > 0).then_some(bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,7 +14,7 @@ use crate::batch::{NodeAddress, entries};
 use crate::binding::Binding;
 use crate::devices::TaskDevices;
 use crate::pattern::{short, uses_node_name};
-use crate::record;
+use crate::{multi_prog, record};
 
 /// Bits of [`StepOrder::flags`] (slurm.h, `LAUNCH_*`).
 pub mod launch_flags {
@@ -420,13 +420,13 @@ impl StepOrder {
     ///
     /// # Errors
     /// The `--multi-prog` configuration is invalid.
-    pub fn argv_of(&self, local_id: usize) -> Result<Vec<String>, String> {
+    pub fn argv_of(&self, local_id: usize) -> Result<Vec<String>, multi_prog::Error> {
         if self.flags & launch_flags::MULTI_PROG == 0 {
             return Ok(self.argv.clone());
         }
-        let config = self.argv.get(1).ok_or("missing --multi-prog configuration")?;
+        let config = self.argv.get(1).ok_or(multi_prog::Error::Missing)?;
         let task = self.tasks.get(local_id).copied().unwrap_or(0);
-        let mut argv = crate::multi_prog::argv(config, task)?;
+        let mut argv = multi_prog::argv(config, task)?;
         argv.extend(self.argv.iter().skip(2).cloned());
         Ok(argv)
     }
@@ -448,7 +448,7 @@ impl StepOrder {
     }
 
     /// Decodes a launch record; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode_since(ORDER_KIND, ORDER_FORMAT_RELEASED..=ORDER_FORMAT, bytes)
     }
 
@@ -476,7 +476,7 @@ impl StepEnd {
     }
 
     /// Decodes an exit record; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(END_KIND, END_FORMAT, bytes)
     }
 }
@@ -490,9 +490,6 @@ pub fn sendable(buffered: bool, pending: &[u8], longest: usize) -> usize {
     let lines = pending.iter().rposition(|byte| *byte == b'\n').map(|at| at + 1);
     lines.unwrap_or(pending.len() / longest * longest)
 }
-
-#[doc(hidden)]
-pub use crate::compat::step::*;
 
 #[cfg(test)]
 pub(crate) mod tests {

@@ -27,7 +27,6 @@ pub mod signals {
 
 /// One signal to all steps of a job that is being terminated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Round {
     /// The signal.
     pub signal: u16,
@@ -74,9 +73,6 @@ pub fn line(entity: &str, node: &str, local: Time, signal: u16) -> String {
     let at = stamp.split('.').next().unwrap_or_default();
     format!("[{stamp}] error: *** {entity} ON {node} CANCELLED AT {at}{why} ***\n")
 }
-
-#[doc(hidden)]
-pub use crate::compat::termination::*;
 
 #[cfg(test)]
 mod tests {

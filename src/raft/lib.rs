@@ -37,6 +37,7 @@ pub use ordered::{Consensus, OrderedLog, Pending, Replicated};
 pub use statistics::{Statistics, SyncObserver};
 pub use status::{Leader, MembershipPhase, Role, Status, StatusWatch};
 pub use storage::archive::{Archive, Archived, ArchivedEntry, ArchivedSnapshot};
+pub use storage::error::ArchiveError;
 pub use storage::halt::{halt, halt_reason};
 pub use storage::observer;
 pub use storage::observer as witness;

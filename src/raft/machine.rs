@@ -2,6 +2,8 @@
 
 use std::sync::{PoisonError, RwLock};
 
+use flurm_base::BoxError;
+
 /// The pieces of a snapshot, in order.
 pub type SnapshotChunks = Box<dyn Iterator<Item = Vec<u8>> + Send + Sync>;
 
@@ -33,7 +35,7 @@ pub trait StateMachine: Send + Sync + 'static {
     fn snapshot(&self) -> Vec<u8>;
 
     /// Replaces the whole state with a snapshot. A decoding error stops this member.
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String>;
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError>;
 
     /// Tells the index of the last entry in the snapshot that was just restored.
     fn restored_at(&mut self, _index: u64) {}
@@ -68,21 +70,21 @@ pub trait StateMachine: Send + Sync + 'static {
 /// Builds a new state from a snapshot while the old one stays readable. An error stops the member.
 pub trait Restorer<S>: Send {
     /// Consumes the next bytes. The snapshot may be split anywhere.
-    fn push(&mut self, bytes: &[u8]) -> Result<(), String>;
+    fn push(&mut self, bytes: &[u8]) -> Result<(), BoxError>;
 
     /// Replaces the whole state of `machine`, after the last bytes.
-    fn finish(self: Box<Self>, machine: &RwLock<S>) -> Result<(), String>;
+    fn finish(self: Box<Self>, machine: &RwLock<S>) -> Result<(), BoxError>;
 }
 
 struct Collected(Vec<u8>);
 
 impl<S: StateMachine> Restorer<S> for Collected {
-    fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         self.0.extend_from_slice(bytes);
         Ok(())
     }
 
-    fn finish(self: Box<Self>, machine: &RwLock<S>) -> Result<(), String> {
+    fn finish(self: Box<Self>, machine: &RwLock<S>) -> Result<(), BoxError> {
         machine.write().unwrap_or_else(PoisonError::into_inner).restore(&self.0)
     }
 }

@@ -19,6 +19,7 @@ use crate::config::{Config, Member};
 use crate::error::{ForwardError, ProposeError, ReadError, StartError};
 use crate::machine::StateMachine;
 use crate::membership::driver::MembershipDriver;
+use crate::membership::error::ChangeError;
 use crate::membership::join::{self, Join};
 use crate::membership::plan::Steered;
 use crate::membership::rejoin_guard::RejoinGuard;
@@ -422,8 +423,8 @@ impl<E: Env, S: StateMachine> Node<E, S> {
     ///
     /// # Errors
     /// If a member ID would be reassigned, or no quorum would be reachable.
-    pub fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
-        self.membership_driver().may_become(wanted).map_err(|error| error.to_string())
+    pub fn may_become(&self, wanted: &[Member]) -> Result<(), ChangeError> {
+        self.membership_driver().may_become(wanted)
     }
 
     /// Commits one membership change toward `wanted`. Call it on the leader until it returns

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, RwLock};
 
-use flurm_base::Span;
+use flurm_base::{BoxError, Span};
 use flurm_rt::Env;
 
 use crate::applier::ApplyProgress;
@@ -88,7 +88,7 @@ pub trait OrderedLog<E: Env>: Send + Sync + 'static {
     }
 
     /// Validates a change of the membership to `wanted`, using this member's view.
-    fn may_become(&self, wanted: &[Member]) -> Result<(), String>;
+    fn may_become(&self, wanted: &[Member]) -> Result<(), BoxError>;
 
     /// Commits one membership change toward `wanted`. Leader only.
     fn steer(&self, wanted: Vec<Member>) -> Pending<'_, Steered>;
@@ -214,8 +214,8 @@ impl<E: Env, S: StateMachine> OrderedLog<E> for Node<E, S> {
         Box::pin(Node::transfer_leadership(self, to))
     }
 
-    fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
-        Node::may_become(self, wanted)
+    fn may_become(&self, wanted: &[Member]) -> Result<(), BoxError> {
+        Ok(Node::may_become(self, wanted)?)
     }
 
     fn steer(&self, wanted: Vec<Member>) -> Pending<'_, Steered> {

@@ -13,7 +13,6 @@ pub type SyncObserver = Box<dyn Fn(Span) + Send + Sync>;
 
 /// A member's counters since it started, and its current load.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Statistics {
     /// Number of terms in which this member was a candidate.
     pub elections: u64,

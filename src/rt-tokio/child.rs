@@ -6,6 +6,7 @@
 //! exception, from the moment that its streams are open: see [`Task`].
 #![expect(unsafe_code, reason = "system calls between fork and exec")]
 
+pub(crate) mod file_status;
 pub(crate) mod oom;
 mod privileged;
 
@@ -186,7 +187,7 @@ impl Plan {
             work_dir: c_path(&spawn.work_dir).map_err(at(SpawnStage::WorkDir))?,
             identity: spawn.user.as_ref().map(Identity::of),
             umask: spawn.umask,
-            limits: ChildLimits::new(&spawn.limits).map_err(in_exec)?,
+            limits: ChildLimits::new(&spawn.limits, spawn.address_space_max).map_err(in_exec)?,
             cpus: cpu_set(&spawn.cpus),
             streams: match &terminal {
                 Some(_) => [Target::Inherited, Target::Inherited, Target::Inherited],

@@ -64,15 +64,6 @@ fn source(location: Location, tls: DatabaseTls, schema: &'static Schema) -> Arc<
 /// blocks, so it must be called outside asynchronous code.
 pub fn read_database(
     location: Location,
-    schema: &'static Schema,
-    work: impl FnOnce(&mut dyn Tx) -> Result<(), StoreError>,
-) -> Result<(), StoreError> {
-    read_database_with(location, DatabaseTls::DEFAULT, schema, work)
-}
-
-/// Like [`read_database`], with TLS settings for PostgreSQL.
-pub fn read_database_with(
-    location: Location,
     tls: DatabaseTls,
     schema: &'static Schema,
     work: impl FnOnce(&mut dyn Tx) -> Result<(), StoreError>,

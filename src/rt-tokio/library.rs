@@ -5,7 +5,7 @@ use std::ffi::{CStr, c_int, c_void};
 
 /// A failure of a shared library, with its own message or that of the dynamic linker.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum LibraryError {
+pub enum LibraryError {
     #[error("could not open {0}: {1}")]
     Open(String, String),
     #[error("{0}")]
@@ -13,8 +13,6 @@ pub(crate) enum LibraryError {
     #[error("{0}: {1}")]
     Call(&'static str, String),
 }
-
-flurm_base::into_string!(LibraryError);
 
 /// A loaded library. It stays loaded unless it is closed.
 #[derive(Clone, Copy, Debug)]

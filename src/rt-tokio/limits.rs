@@ -70,16 +70,18 @@ pub(crate) fn check_socket(socket: &impl AsRawFd) -> io::Result<()> {
     Ok(())
 }
 
-/// The soft limits to set in a child.
+/// The soft limits to set in a child, and the hard limit of its address space.
 #[derive(Debug)]
-pub(crate) struct ChildLimits(Vec<(Resource, u64)>);
+pub(crate) struct ChildLimits(Vec<(Resource, u64)>, Option<u64>);
 
 impl ChildLimits {
     /// `wanted`, on top of the limits that this process inherited.
-    pub(crate) fn new(wanted: &[Limit]) -> io::Result<Self> {
+    pub(crate) fn new(wanted: &[Limit], address_space_max: Option<u64>) -> io::Result<Self> {
         let inherited = Some(INHERITED.load(Ordering::Relaxed)).filter(|soft| *soft != 0);
         let inherited = inherited.map(|soft| Ok((libc::RLIMIT_NOFILE, soft)));
-        inherited.into_iter().chain(wanted.iter().map(resource)).collect::<Result<_, _>>().map(Self)
+        let space = address_space_max.map(|bytes| Ok((libc::RLIMIT_AS, bytes)));
+        let all = inherited.into_iter().chain(wanted.iter().map(resource)).chain(space);
+        Ok(Self(all.collect::<Result<_, _>>()?, address_space_max))
     }
 
     /// Sets the limits, capped at the hard ones. Async-signal-safe; `false` leaves `errno` set.
@@ -89,6 +91,9 @@ impl ChildLimits {
             // SAFETY: `limit` is a live rlimit.
             unsafe {
                 libc::getrlimit(*resource, &mut limit) == 0 && {
+                    if *resource == libc::RLIMIT_AS {
+                        limit.rlim_max = limit.rlim_max.min(self.1.unwrap_or(u64::MAX));
+                    }
                     limit.rlim_cur = limit.rlim_max.min(*soft);
                     libc::setrlimit(*resource, &limit) == 0
                 }

@@ -202,7 +202,7 @@ pub(crate) async fn open_session(user: &str, host: &str) -> io::Result<()> {
         let session = crate::limits::as_inherited(|| Session::open(&user, &host));
         let session = session.map_err(|error| format!("open-file limit: {error}"))??;
         *SESSION.lock() = Some(session);
-        Ok::<_, String>(())
+        Ok::<_, flurm_base::BoxError>(())
     });
     opened.await?.map_err(io::Error::other)
 }

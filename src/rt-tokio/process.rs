@@ -11,7 +11,7 @@ use flurm_rt::{
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
-use crate::cgroup::{CgroupSettings, Constraints, Placement};
+use crate::cgroup::{CgroupSettings, Constraints, Placement, SetupError};
 use crate::child::{Plan, REPORT_BYTES, Report};
 use crate::container::{Containment, SystemContainer, UsageTable};
 use crate::fork_server::{self, ForkServerClient};
@@ -48,9 +48,9 @@ impl Processes {
     ///
     /// # Errors
     /// The settings cannot be followed, or a process or container already exists.
-    pub fn set_up_cgroups(&self, settings: &CgroupSettings) -> Result<(), String> {
-        let placement = Placement::configure(settings).map_err(|error| error.to_string())?;
-        self.chosen.set(placement).map_err(|_| "cgroups are already in use".to_owned())
+    pub fn set_up_cgroups(&self, settings: &CgroupSettings) -> Result<(), SetupError> {
+        let placement = Placement::configure(settings)?;
+        self.chosen.set(placement).map_err(|_| SetupError::InUse)
     }
 
     /// Returns the reasons why some of `constraints` cannot be enforced.
@@ -216,6 +216,14 @@ impl Proc for Processes {
 
     async fn set_memory_policy(&self, policy: MemoryPolicy) -> io::Result<()> {
         spawner::run(move || spawner::set_memory_policy(&policy)).await?
+    }
+
+    async fn file_status(
+        &self,
+        path: &Path,
+        user: &flurm_rt::User,
+    ) -> io::Result<Option<flurm_rt::FileStatus>> {
+        crate::child::file_status::as_user(path, user).await
     }
 
     fn plugins(&self) -> Option<&dyn Plugins> {

@@ -6,7 +6,6 @@ use crate::Pending;
 
 /// What the paths of a job's cgroups are made from.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct JobCgroup {
     /// The job ID.
     pub job: u32,

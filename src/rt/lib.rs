@@ -7,7 +7,6 @@
 //! Tasks, timers, channels, select and Raft's randomness come from openraft's [`AsyncRuntime`], so
 //! Raft and FLURM's components share one runtime.
 
-mod compat;
 mod database;
 mod disk;
 mod executor;
@@ -34,8 +33,8 @@ pub use plugins::{
 };
 pub use pmix::{PmixEvent, PmixJob, PmixServer};
 pub use process::{
-    Child, Container, ExitStatus, ForkServer, Handed, Ident, Limit, MemoryPolicy, Output, Proc,
-    Spawn, SpawnError, SpawnStage, Standard, Terminal, Usage, User, Window,
+    Child, Container, ExitStatus, FileStatus, ForkServer, Handed, Ident, Limit, MemoryPolicy,
+    Output, Proc, Spawn, SpawnError, SpawnStage, Standard, Terminal, Usage, User, Window,
 };
 
 use std::pin::Pin;
@@ -131,6 +130,3 @@ pub trait Clock: Send + Sync + 'static {
     /// Wall time at which this machine booted (whole seconds are enough).
     fn boot(&self) -> Time;
 }
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

@@ -47,7 +47,6 @@ pub trait Namespaces: Send + Sync {
 
 /// A character device that everybody may open.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CharacterDevice {
     /// Its file.
     pub path: PathBuf,

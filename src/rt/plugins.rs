@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 use std::pin::Pin;
 
-use flurm_base::BitSet;
 use flurm_base::spank::{GivenOption, Plugin, StepItems};
+use flurm_base::{BitSet, BoxError};
 
 use crate::process::User;
 
@@ -114,7 +114,7 @@ pub trait Plugins: Send + Sync {
     ///
     /// # Errors
     /// A required plugin cannot be loaded.
-    fn load(&self, stack: PluginStack) -> Pending<Result<JobScripts, String>>;
+    fn load(&self, stack: PluginStack) -> Pending<Result<JobScripts, BoxError>>;
     /// Calls each plugin in order. No process can be spawned meanwhile.
     fn call(&self, callback: Callback) -> Pending<CallbackOutcome>;
     /// Returns the step's environment with the plugins' changes.

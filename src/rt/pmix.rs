@@ -61,16 +61,19 @@ pub enum PmixEvent {
 /// The PMIx server of one job on one node. It runs in a dedicated process in the tasks' container
 /// and ignores signals, which are meant for the tasks.
 pub trait PmixServer: Sized + Send + Sync + 'static {
+    /// A failure of the library.
+    type Error: std::error::Error + Send;
+
     /// Starts the server.
     ///
     /// # Errors
     /// The library could not be loaded or initialized.
-    fn start(job: &PmixJob) -> Result<Self, String>;
+    fn start(job: &PmixJob) -> Result<Self, Self::Error>;
     /// Returns the `NAME=value` variables that the task with `rank` needs.
     ///
     /// # Errors
     /// The library could not set up the task.
-    fn environment(&self, rank: u32) -> Result<Vec<String>, String>;
+    fn environment(&self, rank: u32) -> Result<Vec<String>, Self::Error>;
     /// Waits for the next event. Cancel-safe.
     fn event(&self) -> impl Future<Output = PmixEvent> + Send;
     /// Answers a fence, or a fetch; `None` is a failure.

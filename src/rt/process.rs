@@ -129,6 +129,8 @@ pub struct Spawn {
     pub umask: Option<u32>,
     /// Soft limits to set.
     pub limits: Vec<Limit>,
+    /// The soft and hard limit of the address space, in bytes. It overrides `limits`.
+    pub address_space_max: Option<u64>,
     /// CPU affinity, as OS CPU IDs; empty inherits the daemon's. Nonexistent CPUs are ignored.
     pub cpus: BitSet,
     /// Standard input.
@@ -170,6 +172,7 @@ impl Spawn {
             user: None,
             umask: None,
             limits: Vec::new(),
+            address_space_max: None,
             cpus: BitSet::new(),
             stdin: Output::Null,
             stdout: Output::Null,
@@ -249,6 +252,17 @@ pub struct Usage {
     pub system_us: u64,
     /// Largest resident set, KiB.
     pub max_rss_kib: u64,
+}
+
+/// The identity and extent of a regular file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileStatus {
+    /// Its inode number.
+    pub inode: u64,
+    /// Its length in bytes.
+    pub size: u64,
+    /// Its modification time, in seconds and nanoseconds.
+    pub modified: (i64, i64),
 }
 
 /// A started process.
@@ -357,6 +371,15 @@ pub trait Proc: Send + Sync + 'static {
         _policy: MemoryPolicy,
     ) -> impl Future<Output = io::Result<()>> + Send {
         async { Ok(()) }
+    }
+    /// Examines the file that a process of `user` would open as a standard stream; `None` if there is
+    /// no regular file. Unsupported in simulation.
+    fn file_status(
+        &self,
+        _path: &Path,
+        _user: &User,
+    ) -> impl Future<Output = io::Result<Option<FileStatus>>> + Send {
+        async { Err(io::ErrorKind::Unsupported.into()) }
     }
     /// The host of SPANK plugins, if the runtime has one.
     fn plugins(&self) -> Option<&dyn Plugins> {

@@ -7,7 +7,6 @@
 mod analysis;
 mod backfill;
 mod backlog;
-mod compat;
 mod pass;
 mod preempt;
 mod select;
@@ -17,7 +16,7 @@ mod test_support;
 
 pub use analysis::explain::diagnose::{Blocker, Cause, Diagnoser, JobsAhead};
 pub use analysis::explain::{Findings, Obstacle, Suggestion, findings};
-pub use analysis::feasible::{could_run, feasible, idle_node_count};
+pub use analysis::feasible::{feasible, idle_node_count};
 pub use analysis::forecast::{
     Forecast, ForecastTarget, forecast, forecast_preempting, forecast_without_limits,
 };
@@ -31,7 +30,7 @@ pub use analysis::replay::{
 pub use backlog::Backlog;
 pub use backlog::full::{FullPass, SampleSizes};
 pub use pass::head::{HeadHints, HeadPass};
-pub use pass::isolate::{Culprit, plan_isolating, plan_isolating_under, snapshot_culprits};
+pub use pass::isolate::{Culprit, plan_isolating, snapshot_culprits};
 pub use pass::license::Licenses;
 pub use pass::plan::{
     Explanation, Plan, PlannedStart, REASONS_MAX, STARTS_MAX, plan, plan_under, plan_within,
@@ -45,6 +44,3 @@ pub use preempt::victims::{Preempt, PreemptCandidates, Victim, VictimAllocation}
 pub use select::shortage::{Extent, Resource, Shortage, Supply};
 pub use snapshot::view::{ExpectedRelease, JobView, NodeView, PartitionView};
 pub use snapshot::{Snapshot, TopologyPolicy};
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

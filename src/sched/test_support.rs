@@ -7,23 +7,16 @@ use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::shape::allocation::Rules;
 use flurm_model::shape::request::resolve;
 use flurm_model::{
-    CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, FORMAT_VERSION, Hold, JobSpec, Limit,
-    Memory, NodeName, NodeRoom, PartitionConf, PartitionName, Reason, Select, SelectUnit, Size,
+    Cluster, ClusterAct, FORMAT_VERSION, Hold, JobSpec, Limit, Memory, NodeName, NodeRoom,
+    Operation, PartitionConf, PartitionName, Reason, Select, SelectUnit, Size,
 };
-use proptest::prelude::*;
 
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Plan, Snapshot};
 
 pub(crate) const NOW: Time = Time::from_secs(1_000_000);
 
-/// Nodes `n1`… with the given CPUs and 1,000 MB for each CPU, all in partition `main`, under the
-/// rules of the newest cluster version.
+/// Nodes `n1`… with the given CPUs and 1,000 MB for each CPU, all in partition `main`.
 pub(crate) fn cluster(cpus: &[u32]) -> Snapshot {
-    cluster_at(FORMAT_VERSION, cpus)
-}
-
-/// Like [`cluster`], under the rules of `version`.
-pub(crate) fn cluster_at(version: u8, cpus: &[u32]) -> Snapshot {
     let node = |(at, cpus): (usize, &u32)| NodeView {
         name: NodeName::from(format!("n{}", at + 1)),
         index: u32::try_from(at).expect("few nodes"),
@@ -64,8 +57,7 @@ pub(crate) fn cluster_at(version: u8, cpus: &[u32]) -> Snapshot {
         room: crate::PreemptCandidates::default(),
         near: crate::TopologyPolicy::default(),
     };
-    let mut rules = Rules::default();
-    rules.is_legacy = version < CLUSTER_VERSION_SHAPES;
+    let rules = Rules::default();
     snapshot.nodes.iter_mut().for_each(|node| set_room(node, snapshot.select.unit, rules));
     add_partition(&mut snapshot, "main", 0..cpus.len(), |_| {});
     snapshot
@@ -103,16 +95,10 @@ pub(crate) fn occupy(snapshot: &mut Snapshot, node: usize, cpus: u32, minutes: u
 }
 
 /// An unconfigured replicated state.
-pub(crate) fn state_at(version: u8) -> Cluster {
+pub(crate) fn new_state() -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.apply(&Command::OfCluster { at: Time(0), act: ClusterAct::Finalize(version) });
-    assert_eq!(cluster.version(), version);
+    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(Time(0)));
     cluster
-}
-
-/// Mostly the newest cluster version, and otherwise the last with the selection of release 0.2.0.
-pub(crate) fn version() -> impl Strategy<Value = u8> {
-    prop_oneof![3 => Just(FORMAT_VERSION), 1 => Just(CLUSTER_VERSION_SHAPES - 1)]
 }
 
 pub(crate) fn add_partition(
@@ -166,9 +152,9 @@ pub(crate) fn add_job(
         reason: Reason::None,
     };
     change(&mut view, &mut spec);
-    // Admission derives the counts that the earlier rules derive during selection.
+    // Admission derives the counts.
     let mut size = spec.size.clone();
-    if !snapshot.rules().is_legacy && resolve(&spec.requests, &mut size).is_ok() {
+    if resolve(&spec.requests, &mut size).is_ok() {
         spec.size = size;
     }
     view.spec = Arc::new(spec);

@@ -33,7 +33,6 @@
 
 extern crate self as flurm_wire;
 
-mod compat;
 pub mod dbd;
 mod encoding;
 mod errno;
@@ -48,7 +47,6 @@ pub mod pmi;
 pub mod pmi_launcher;
 pub mod records;
 mod registry;
-mod release;
 pub mod sack;
 
 pub use dbd::DbdMessage;
@@ -71,6 +69,7 @@ pub use encoding::traits::{
     skip_like,
 };
 pub use errno::Errno;
+pub use flurm_base::slurm::{Release, Unsupported};
 pub use flurm_wire_derive::Wire;
 pub use framing::auth;
 pub use framing::auth::AuthBlock;
@@ -91,7 +90,3 @@ pub use inspect::trace::{Content, Part};
 pub use inspect::value::Value;
 pub use inspect::view::{Json, Visitor};
 pub use registry::{Message, Registered, Registry};
-pub use release::{Release, Unsupported};
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

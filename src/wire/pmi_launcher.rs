@@ -114,14 +114,13 @@ impl FenceResponse {
     ///
     /// # Errors
     /// If it is malformed or not a fence response.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, AnswerError> {
         let mut r = Reader::new(Release::NEWEST, bytes);
-        let wrong = |error: crate::DecodeError| error.to_string();
-        let command = r.u16().map_err(wrong)?;
+        let command = r.u16()?;
         if command != FENCE_RESPONSE {
-            return Err(format!("unsupported mpi/pmi2 command {command} from srun"));
+            return Err(AnswerError::Command(command));
         }
-        let round = r.u32().map_err(wrong)?;
+        let round = r.u32()?;
         let mut pairs = Vec::new();
         while r.peek_u8().is_some() {
             pairs.push((read_text(&mut r)?, read_text(&mut r)?));
@@ -130,20 +129,24 @@ impl FenceResponse {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-enum TextError {
+/// Why a message of srun cannot be decoded.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum AnswerError {
+    /// It is truncated.
     #[error(transparent)]
     Decode(#[from] crate::DecodeError),
+    /// A text exceeds the size limit of a request.
     #[error("a key or value of {0} bytes is too long")]
     TooLong(usize),
+    /// It is not the expected command.
+    #[error("unsupported mpi/pmi2 command {0} from srun")]
+    Command(u16),
 }
 
-flurm_base::into_string!(TextError);
-
-fn read_text(r: &mut Reader<'_>) -> Result<Vec<u8>, TextError> {
+fn read_text(r: &mut Reader<'_>) -> Result<Vec<u8>, AnswerError> {
     let block = r.block()?;
     if block.len() > REQUEST_BYTES_MAX {
-        return Err(TextError::TooLong(block.len()));
+        return Err(AnswerError::TooLong(block.len()));
     }
     Ok(block.strip_suffix(b"\0").unwrap_or(block).to_vec())
 }

@@ -30,18 +30,15 @@ const address = cluster.address(follower);
 const token = cluster.token(USER);
 const page = await open(browser, address.slice(0, -1), /401/);
 
-async function status(path, bearer = token, method = "GET") {
-  const headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
+async function status(path, bearer = token, method = "GET", more = {}) {
+  const headers = bearer ? { Authorization: `Bearer ${bearer}`, ...more } : more;
   const response = await fetch(address + path, { method, headers });
   await response.body?.cancel();
   return response.status;
 }
 
-async function act(query, bearer = token, more = { "X-FLURM-Action": "1" }) {
-  const headers = { Authorization: `Bearer ${bearer}`, ...more };
-  const response = await fetch(`${address}api/action?${query}`, { method: "POST", headers });
-  await response.body?.cancel();
-  return response.status;
+function act(query, bearer = token, more = { "X-FLURM-Action": "1" }) {
+  return status(`api/action?${query}`, bearer, "POST", more);
 }
 
 async function signIn(text) {
@@ -281,6 +278,7 @@ await step("PrivateData applies to the token's user", async () => {
   assert.doesNotMatch(await page.locator("main").textContent(), new RegExp(OTHER));
 
   await visit(page, `#/jobs/${foreign}`);
+  page.expectedFailure = /40[134]|503/; // A token from scontrol has no session to end.
   await page.getByRole("button", { name: "Sign out" }).click();
   await signIn(cluster.tokenLine(OTHER));
   await shows(page, "#job-name", ["secret"]);

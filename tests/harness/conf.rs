@@ -7,9 +7,6 @@ use crate::client::Release;
 use crate::cluster::Daemons;
 use crate::munge;
 
-#[doc(hidden)]
-pub use crate::compat::Shape;
-
 /// Size and configuration of a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterSpec {

@@ -8,7 +8,6 @@ pub mod accounting;
 pub mod client;
 pub mod cluster;
 pub mod collector;
-mod compat;
 pub mod conf;
 pub mod database;
 pub mod environment;
@@ -32,6 +31,3 @@ pub use record::Record;
 pub use selection::{full_matrix, releases, seed, skip};
 pub use site::Site;
 pub use wait::{eventually, eventually_within};
-
-#[doc(hidden)]
-pub use crate::compat::Shape;

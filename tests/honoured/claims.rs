@@ -57,12 +57,13 @@ fn of_key(name: String, key: &Key, table: &'static [Key]) -> Vec<String> {
         _ => &[][..],
     };
     let mut values: Vec<&str> = match current.status {
+        Status::Partly([]) => return Vec::new(),
         Status::Honoured | Status::Partly(_) if key.renamed.is_some() => Vec::new(),
         Status::Honoured => keywords.iter().map(|(word, _)| *word).collect(),
         Status::Partly(honoured) => honoured.to_vec(),
         Status::ByClients
         | Status::Given(_)
-        | Status::Accepted
+        | Status::Tuning
         | Status::Refused(_)
         | Status::Defunct(_) => return Vec::new(),
     };

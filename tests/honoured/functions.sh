@@ -32,10 +32,16 @@ url_safe() { basenc -w 0 --base64url | tr -d =; }
 
 # Writes the key of an external issuer to ../issuer.jwks, and a token with a claim to `token`.
 issue_token() { # claim, user
-    local modulus text now="$EPOCHSECONDS"
+    local modulus
     openssl genrsa -out issuer.pem 2048
     modulus="$(openssl rsa -in issuer.pem -noout -modulus | cut -d = -f 2 | basenc -d --base16 | url_safe)"
     printf '{"keys":[{"alg":"RS256","kty":"RSA","kid":"k","e":"AQAB","n":"%s"}]}' "$modulus" > ../issuer.jwks
+    sign_token "$@"
+}
+
+# Writes another token of that issuer.
+sign_token() { # claim, user
+    local text now="$EPOCHSECONDS"
     text="$(printf '{"alg":"RS256","typ":"JWT","kid":"k"}' | url_safe)"
     text+=".$(printf '{"iat":%s,"exp":%s,"%s":"%s"}' "$now" $((now + 3600)) "$1" "$2" | url_safe)"
     echo "$text.$(printf %s "$text" | openssl dgst -sha256 -sign issuer.pem | url_safe)" > token

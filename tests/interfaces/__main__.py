@@ -5,7 +5,7 @@ import gc
 import sys
 from pathlib import Path
 
-from . import flags, record, rust, serde, sources
+from . import flags, record, serde, sources
 from .build import FORMAT_VERSION, Build
 from .crates import Workspace
 
@@ -28,23 +28,20 @@ def main() -> int:
         print(f"note: rustdoc writes format {version}; the check was written for {FORMAT_VERSION}")
     workspace = Workspace(crates)
     present = {
-        *rust.facts(workspace),
-        *serde.facts(workspace, str(root), sources.kinds(root)),
+        *serde.facts(workspace, str(root)),
         *flags.facts(root, build.programs),
         *sources.facts(root),
     }
-    aliases = workspace.aliases()
     recorded = record.read(PACKAGE / "released")
     waived = record.parse((PACKAGE / "changed.txt").read_text().splitlines())
-    released = set(record.rename(recorded, aliases)) - set(record.rename(waived, aliases))
+    released = recorded - set(waived)
     subjects = record.group(released)
     breaks = list(record.breaks(subjects, record.group(present)))
     for message in dict.fromkeys(f"{subject}: {text}" for (subject, _), text in breaks):
         print(message)
     if arguments.record:
-        new = (it for it in present - released - recorded if not it[1].startswith(record.ACCEPTED))
         with (PACKAGE / "released" / f"{arguments.record}.txt").open("x") as file:
-            file.write(record.text(record.group(new)))
+            file.write(record.text(record.group(present - recorded)))
     failed = len({subject for (subject, _), _ in breaks})
     if failed:
         print("These break users of a release; see docs/development/interfaces.md.")

@@ -61,7 +61,7 @@ class Build:
                 self.directories.add(self.libraries[artifact["package_id"]].parent)
 
     def crates(self) -> list[Json]:
-        """Documents every library of the workspace."""
+        """Documents the libraries in `src`."""
         command = ["cargo", "metadata", "--format-version=1", "--locked"]
         command += ["--filter-platform=host-tuple"]
         metadata = json.loads(subprocess.check_output(command, cwd=self.root))
@@ -71,7 +71,7 @@ class Build:
                 pool.submit(self._document, package, target, nodes[package["id"]])
                 for package in metadata["packages"]
                 for target in package["targets"]
-                if package["id"] in metadata["workspace_members"]
+                if Path(package["manifest_path"]).is_relative_to(self.root / "src")
                 and target["kind"] in (["lib"], ["proc-macro"])
             ]
         return [run.result() for run in runs]

@@ -1,37 +1,33 @@
-"""Lists the keys of JSON outputs and scenario files, from the types that derive serde's traits."""
+"""Lists the keys of JSON outputs and requests, from the types that derive serde's traits."""
 
 import re
 from collections.abc import Iterator
 
 from .build import Json
 from .crates import Item, Workspace
-from .record import EXHAUSTIVE, Fact
+from .record import INPUT, Fact
 
 # The types of these directories count, with all that they contain.
-JSON = ("src/bin/", "src/ctld/", "src/host/admin", "src/host/controller/dashboard", "sim/runner/")
-SCENARIO = ("sim/fault", "sim/scenario", "sim/spec", "sim/workload", "sim/world")
+JSON = ("src/bin/", "src/ctld/", "src/query/", "src/host/admin", "src/host/controller/dashboard")
+# The crate under which the records have the types of another.
+RECORDED_AS = {"flurm_query": "flurm_ctld"}
 
 
-def facts(
-    workspace: Workspace, root: str, kinds: dict[tuple[str, str], list[str]]
-) -> Iterator[Fact]:
-    """`kinds` has the names of faults and workloads, by directory and type."""
+def facts(workspace: Workspace, root: str) -> Iterator[Fact]:
     types = [it for it in workspace.defined.values() if it.kind in ("struct", "enum")]
     files = {it: it.json["span"]["filename"].removeprefix(f"{root}/") for it in types}
-    for prefix, directories in (("json", JSON), ("scenario type", SCENARIO)):
-        queue = [it for it in types if files[it].startswith(directories)]
-        seen = set(queue)
-        for item in filter(traits, queue):
-            directory = files[item].split("/")[1]
-            names = [f"scenario {it}" for it in kinds.get((directory, item.name), [])]
-            is_input = prefix != "json" or item.definition[-3:] == ["admin", "protocol", "Request"]
-            for subject in names or [f"{prefix} {item.crate}::{item.name}"]:
-                yield from ((subject, it) for it in ["exists", *keys(item, is_input)])
-                if is_input:
-                    yield subject, EXHAUSTIVE
-            new = [it for it in dict.fromkeys(contents(item)) if it in files and it not in seen]
-            seen.update(new)
-            queue += new
+    queue = [it for it in types if files[it].startswith(JSON)]
+    seen = set(queue)
+    for item in filter(traits, queue):
+        is_request = item.definition[-3:] == ["admin", "protocol", "Request"]
+        is_input = is_request or "Serialize" not in traits(item)
+        subject = f"json {RECORDED_AS.get(item.crate, item.crate)}::{item.name}"
+        yield from ((subject, it) for it in ["exists", *keys(item, is_input)])
+        if is_input:
+            yield subject, INPUT
+        new = [it for it in dict.fromkeys(contents(item)) if it in files and it not in seen]
+        seen.update(new)
+        queue += new
 
 
 def traits(item: Item) -> set[str]:

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from .build import Json
-from .record import ACCEPTED, Fact
+from .record import Fact
 
 ROUTERS = {
-    "flurmctld": ["src/host/controller/http/*.rs", "src/ctld/metrics/mod.rs"],
+    "flurmctld": ["src/host/controller/http/*.rs", "src/query/metrics/mod.rs"],
     "flurmd": ["src/host/node/http.rs"],
     "flurmdbd": ["src/host/dbd/daemon/http.rs"],
     "flurm-operator": ["operator/src/metrics.rs"],
@@ -27,7 +27,7 @@ def code(root: Path, *patterns: str) -> str:
 
 
 def facts(root: Path) -> Iterator[Fact]:
-    for lister in (key_tables, other_keys, routes, metrics, json_literals, resources, scenarios):
+    for lister in (key_tables, other_keys, routes, metrics, json_literals, resources):
         yield from lister(root)
 
 
@@ -87,7 +87,7 @@ def metrics(root: Path) -> Iterator[Fact]:
 
 
 def json_literals(root: Path) -> Iterator[Fact]:
-    text = code(root, "src/bin/**/*.rs", "src/host/controller/**/*.rs", "sim/runner/**/*.rs")
+    text = code(root, "src/bin/**/*.rs", "src/host/controller/**/*.rs")
     for literal in re.findall(r"json!\(\{(.*?)\}\)", text, re.DOTALL):
         keys = re.findall(r'"(\w+)":', literal)
         yield from ((f"json object with {', '.join(keys)}", it) for it in keys)
@@ -112,28 +112,3 @@ def resources(root: Path) -> Iterator[Fact]:
             yield from walk(name, version["schema"]["openAPIV3Schema"])
     if text := code(root, "packaging/helm/flurm/values.schema.json"):
         yield from walk("resource values", json.loads(text))
-
-
-def kinds(root: Path) -> dict[tuple[str, str], list[str]]:
-    """The names of faults and workloads, by directory and type."""
-    found: dict[tuple[str, str], list[str]] = {}
-    for directory in ("fault", "workload"):
-        rows = r'(?m)^    "(\w+)" => ([\w:]+<)?[\w:]*?(\w+)>?,$'
-        for name, wrapper, type in re.findall(rows, code(root, f"sim/{directory}/mod.rs")):
-            # The releases have recorded a wrapped type under its own name.
-            own = [f"type flurm_sim::{type}"] if wrapper else []
-            found.setdefault((directory, type), own).append(f"{directory} {name}")
-    return found
-
-
-def scenarios(root: Path) -> Iterator[Fact]:
-    for directory in ("fault", "workload"):
-        for names in re.findall(r'(?m)^    (".*") => ', code(root, f"sim/{directory}/mod.rs")):
-            yield from (
-                (f"scenario {directory} {it}", "exists") for it in re.findall(r"\w+", names)
-            )
-    renamed = re.findall(r'"(\S+\.toml)",\s*"(\S+\.toml)"', code(root, "sim/scenario/renamed.rs"))
-    for file in root.glob("scenarios/**/*.toml"):
-        yield f"path {file.relative_to(root)}", "exists"
-        for old in (old for old, new in renamed if new == file.name):
-            yield f"path {file.with_name(old).relative_to(root)}", f"{ACCEPTED}exists"

@@ -1,6 +1,5 @@
 """The lists notice an edit of this tree's own files, and a record cannot shrink."""
 
-import shutil
 import subprocess
 import tempfile
 import unittest
@@ -26,22 +25,18 @@ EDITS = [
     ("src/host/metrics/rpc.rs", '"type",', '"kind",', "metric flurm_rpc_duration_seconds"),
     ("src/bin/cli/setup/doctor/report.rs", '"remedy":', '"fix":', "json object with check"),
     ("packaging/helm/flurm/crds/flurm.yaml", '"voters":', '"v":', "resource FlurmCluster"),
-    ("sim/fault/mod.rs", '"bit_rot"', '"rot"', "scenario fault bit_rot"),
-    ("sim/runner/args.rs", "pub numbers:", "pub numbered:", "flags flurm-sim"),
-    ("tests/harness/main.rs", '"--nodes"', '"--hosts"', "flags flurm-cluster"),
-    ("ci/try", "--keep", "--stay", "flags ci/try"),
+    ("operator/src/main.rs", "#[arg(long", "#[arg(short", "flags flurm-operator"),
 ]
 
 
 def broken(before: Iterable[record.Fact], after: Iterable[record.Fact]) -> list[str]:
-    released = record.group(it for it in before if not it[1].startswith(record.ACCEPTED))
+    released = record.group(before)
     return [subject for (subject, _), _ in record.breaks(released, record.group(after))]
 
 
 class ListsTest(unittest.TestCase):
     def setUp(self) -> None:
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        (self.root / "ci").mkdir()
 
     def write(self, name: str, text: str) -> Path:
         (self.root / name).parent.mkdir(parents=True, exist_ok=True)
@@ -55,21 +50,11 @@ class ListsTest(unittest.TestCase):
         for name, old, new, subject in EDITS:
             with self.subTest(name=name, old=old):
                 text = (ROOT / name).read_text()
-                shutil.copymode(ROOT / name, self.write(name, text))
+                self.write(name, text)
                 before = self.facts()
                 file = self.write(name, text.replace(old, new))
                 self.assertIn(subject, "\n".join(broken(before, self.facts())))
                 file.unlink()
-
-    def test_a_scenario_may_move_only_to_where_its_old_path_leads(self) -> None:
-        file = self.write("scenarios/fast/old.toml", "")
-        before = self.facts()
-        self.write("sim/scenario/renamed.rs", '("old.toml", "new.toml")')
-        self.assertEqual(broken(before, []), ["path scenarios/fast/old.toml"])
-        file = file.rename(file.with_name("new.toml"))
-        self.assertEqual(broken(before, self.facts()), [])
-        file.rename(file.with_name("other.toml"))
-        self.assertEqual(broken(before, self.facts()), ["path scenarios/fast/old.toml"])
 
     def test_help_is_read_for_each_subcommand(self) -> None:
         top = r"Commands:\n  up  Start\n  help  Help\n\nOptions:\n  -h  Help\n"

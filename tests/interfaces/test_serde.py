@@ -44,16 +44,14 @@ CASES = [
 
 
 def facts(root: Path, codes: list[str]) -> record.Facts:
-    for file, derive in (("src/bin/json.rs", OUT), ("sim/scenario.rs", IN)):
-        cases = ((at, it) for at, it in enumerate(codes) if derive in it)
-        code = "".join(it.replace("# ", f"{at} ") for at, it in cases)
-        (root / file).parent.mkdir(parents=True, exist_ok=True)
-        (root / file).write_text(f"use macros::*; {code}")
-    modules = '#[path = "src/bin/json.rs"] mod a; #[path = "sim/scenario.rs"] mod b;'
-    (root / "lib.rs").write_text(f"trait Serialize {{}} trait Deserialize {{}} {modules}")
+    code = "".join(it.replace("# ", f"{at} ") for at, it in enumerate(codes))
+    (root / "src/bin").mkdir(parents=True, exist_ok=True)
+    (root / "src/bin/json.rs").write_text(f"use macros::*; {code}")
+    module = '#[path = "src/bin/json.rs"] mod a;'
+    (root / "lib.rs").write_text(f"trait Serialize {{}} trait Deserialize {{}} {module}")
     options = ["--crate-type=lib", "--extern=macros", f"-L{root}"]
     workspace = Workspace([document("flurm_x", root / "lib.rs", options, {})])
-    return record.group(serde.facts(workspace, str(root), {}))
+    return record.group(serde.facts(workspace, str(root)))
 
 
 class SerdeTest(unittest.TestCase):

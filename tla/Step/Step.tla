@@ -158,7 +158,7 @@ ProgramRan(c) ==
        \/ Runs(job) /\ MayBeRequeued(job) /\ Becomes(c, Requeued(job, c.answered))
        \/ job.base = "pending" /\ ~IsOpen(job) /\ Nodes(job) # {} /\ Becomes(c, QueuedAgain(job))
 
-\* Command::Suspend, Command::TakeTurns. Cluster::suspend, Cluster::rotate_time_slices
+\* Command::Suspend, Command::RotateTimeSlices. Cluster::suspend, Cluster::rotate_time_slices
 Suspend(c) ==
     /\ c.kind = "suspend"
     /\ c.named

@@ -2,7 +2,7 @@
 //! decisions of `flurm_dbd::replication`.
 
 use flurm_dbd::replication::{self, Cursor, Next, Recovery, Window};
-use flurm_model::{Command, Outbox, OutboxAct, Queue, Record, Recording, Storage};
+use flurm_model::{Operation, Outbox, OutboxAct, Queue, Record, Recording, Storage};
 use tla_eval::{State, Value};
 
 use crate::site::{NOW, Site};
@@ -72,7 +72,7 @@ impl Accounting {
 
     fn after(&self, act: OutboxAct) -> Self {
         let mut next = self.clone();
-        next.site.cluster.apply(&Command::OfOutbox { at: NOW, act: Box::new(act) });
+        next.site.cluster.apply(&Operation::OfOutbox { act: Box::new(act) }.at(NOW));
         next
     }
 

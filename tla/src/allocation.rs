@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use flurm_base::{RequestKey, Span, Time};
 use flurm_model::{
-    Actor, Command, Config, Job, JobChanges, JobSpec, Limit, Memory, NodeName, PartitionName,
-    PreemptMode, PreemptType, Preemption, PriorityChange, Requests, Reservation, Sharing, Size,
-    Start,
+    Actor, Command, Config, Job, JobChanges, JobSpec, Limit, Memory, NodeName, Operation,
+    PartitionName, PreemptMode, PreemptType, Preemption, PriorityChange, Requests, Reservation,
+    Sharing, Size, Start,
 };
 use flurm_sched::{Snapshot, plan};
 use tla_eval::{State, Value};
@@ -80,7 +80,7 @@ impl Allocation {
         for number in 1..=bounds.job_count {
             let spec = Box::new(bounds.spec(i64::from(number)));
             let key = Some(RequestKey([u8::try_from(number).unwrap_or(u8::MAX); 16]));
-            let submit = Command::Submit { at: NOW, key, by: USER, spec };
+            let submit = Operation::submit(key, USER, spec).at(NOW);
             site = site.after(&submit).ok_or("a submission was refused")?;
         }
         Ok(Self { bounds, site })
@@ -92,9 +92,9 @@ impl Allocation {
         let mut plan = plan(&Snapshot::of(&self.site.cluster, at));
         let preempt = plan.preempt_command(at).map(|command| ("Preempt", command));
         plan.starts.truncate(1);
-        let schedule = Command::Schedule { at, starts: plan.starts, reasons: Vec::new() };
-        match &schedule {
-            Command::Schedule { starts, .. } if starts.is_empty() => preempt,
+        let schedule = Operation::schedule(plan.starts, Vec::new()).at(at);
+        match &schedule.operation {
+            Operation::Schedule { starts, .. } if starts.is_empty() => preempt,
             _ => Some(("Start", schedule)),
         }
     }
@@ -130,7 +130,7 @@ impl Allocation {
             return self.planned().into_iter().collect();
         }
         let at = self.site.now;
-        let schedule = |start| Command::Schedule { at, starts: vec![start], reasons: Vec::new() };
+        let schedule = |start| Operation::schedule(vec![start], Vec::new()).at(at);
         let starts = self.possible_starts().into_iter().map(|start| ("Start", schedule(start)));
         starts
             .chain(self.possible_preemptions().into_iter().map(|room| ("Preempt", room)))
@@ -150,7 +150,7 @@ impl Allocation {
                 let victims = chosen.map(|(_, job)| (job.id, job.attempt)).collect();
                 let (job, attempt) = (waiting.id, waiting.attempt);
                 let partition = waiting.partition.clone();
-                commands.push(Command::Preempt { at, job, attempt, partition, victims });
+                commands.push(Operation::Preempt { job, attempt, partition, victims }.at(at));
             }
         }
         commands
@@ -179,9 +179,9 @@ impl Allocation {
             steps.extend(site.after(&self.bounds.reserve(at)).map(|next| ("Reserve", next)));
         }
         let name = String::from(RESERVATION);
-        let over = Command::ReservationOver { at, name: name.clone() };
+        let over = Operation::ReservationOver { name: name.clone() }.at(at);
         steps.extend(site.after(&over).map(|next| ("ReservationOver", next)));
-        let delete = Command::DeleteReservation { at, by: ROOT, name };
+        let delete = Operation::DeleteReservation { by: ROOT, name }.at(at);
         steps.extend(site.after(&delete).map(|next| ("GiveUp", next)));
         steps
     }
@@ -189,14 +189,14 @@ impl Allocation {
     /// Time limit expiry and release of holds.
     fn limit_steps(&self, job: &Job) -> Vec<(&'static str, Site)> {
         let (at, id) = (self.site.now, job.id);
-        let limit = Command::TimeLimitReached { at, job: id, attempt: job.attempt };
+        let limit = Operation::TimeLimitReached { job: id, attempt: job.attempt }.at(at);
         let mut steps: Vec<_> =
             self.site.after(&limit).map(|next| ("TimeLimit", next)).into_iter().collect();
         let comes = self.bounds.urgent.contains(&self.site.id_of(id));
         if job.base == flurm_model::JobBase::Pending && (comes || !self.bounds.planner) {
             let priority = Some(PriorityChange::Release);
             let changes = Box::new(JobChanges { priority, ..JobChanges::default() });
-            let release = Command::Update { at, job: id, by: ROOT, changes };
+            let release = Operation::update(id, ROOT, changes).at(at);
             steps.extend(self.site.after(&release).map(|next| ("Release", next)));
         }
         steps
@@ -213,7 +213,7 @@ impl Allocation {
             steps.extend(self.limit_steps(&job));
             if self.bounds.cancels {
                 let (job, signal) = (job.id, SIGKILL);
-                let kill = Command::Kill { at: site.now, job, by: USER, signal, flags: 0 };
+                let kill = Operation::Kill { job, by: USER, signal, flags: 0 }.at(site.now);
                 steps.extend(site.after(&kill).map(|next| ("Cancel", next)));
             }
             if self.bounds.steps {
@@ -257,12 +257,12 @@ impl Bounds {
             name: String::from(RESERVATION),
             start: BEGIN,
             end: END,
-            flags: flurm_model::reservation_flags::REVISED,
+            is_revised: true,
             nodes: self.reserved.iter().map(|name| NodeName::from(name.as_str())).collect(),
             users: vec![String::from(GUEST)],
             ..Reservation::default()
         });
-        Command::PutReservation { at, by: ROOT, create: true, reservation }
+        Operation::PutReservation { by: ROOT, create: true, reservation }.at(at)
     }
 
     fn spec(&self, number: i64) -> JobSpec {
@@ -310,7 +310,7 @@ impl World for Allocation {
             Value::Int(start.map_or(0, units))
         };
         let leave = |number: i64| {
-            let room = site.job(number).and_then(|job| job.making_room);
+            let room = site.job(number).and_then(|job| job.preempt_grace);
             Value::Int(room.map_or(0, |room| units(room.until)))
         };
         let kept = site.cluster.reservations().flat_map(|one| &one.nodes);

@@ -2,6 +2,7 @@
 //! to the expected verdict, and to the same number of states.
 
 use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Mutex;
@@ -47,7 +48,7 @@ enum Work<'a> {
 
 /// State count from which a TLC run counts as long.
 const LARGE: u64 = 30_000;
-/// Minimum timeout, in seconds, for rerunning a mutant without its bug.
+/// Minimum limit of CPU time, in seconds, for rerunning a mutant without its bug.
 const SOUND_LIMIT_S: u64 = 900;
 /// The name of the check of histories.
 const HISTORIES: &str = "Histories";
@@ -351,8 +352,8 @@ fn tlc(tools: &Tools, check: &Check, config: &str, dump: Option<&Path>) -> Resul
 }
 
 fn second(tools: &Tools, check: &Check) -> Result<Verdict, String> {
-    let mut command = Command::new("timeout");
-    command.args(["-k", "5", &check.limit_s.to_string()]).arg(&tools.second);
+    let mut command = limited(check.limit_s);
+    command.arg(&tools.second);
     command.arg(format!("{}.tla", check.spec)).arg("--config");
     let flat = tools.work.join("flat");
     let config = format!("{}.{}.cfg", check.spec, check.config);
@@ -379,17 +380,33 @@ fn second(tools: &Tools, check: &Check) -> Result<Verdict, String> {
     verdict_of_second(code, &text, check)
 }
 
+/// A command that runs its arguments, and sends SIGXCPU after `limit_s` of CPU time. Wall time would
+/// also count the gate's other stages, which have a higher priority.
+pub(crate) fn limited(limit_s: u64) -> Command {
+    let mut command = Command::new("prlimit");
+    command.args([&format!("--cpu={limit_s}:{}", limit_s + 5), "--core=0"]);
+    command
+}
+
+/// Returns the exit code, or the negated number of the fatal signal, and all output.
 pub(crate) fn output(command: &mut Command) -> Result<(i32, String), String> {
     let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
     let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
     text.push_str(&String::from_utf8_lossy(&output.stderr));
-    Ok((output.status.code().unwrap_or(-1), text))
+    Ok((output.status.code().unwrap_or_else(|| -output.status.signal().unwrap_or(1)), text))
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Coverage, Outcome, guards_without_a_walk, never_taken, without_bugs};
     use crate::manifest::Manifest;
+
+    #[test]
+    fn a_limit_counts_cpu_time_and_not_waiting() {
+        let run = |script| super::output(super::limited(1).args(["sh", "-c", script])).unwrap().0;
+        assert_eq!(run("sleep 2"), 0);
+        assert_eq!(run("while :; do :; done"), crate::verdicts::TIMED_OUT);
+    }
 
     fn taken(actions: &[(&str, u64)]) -> (String, Outcome) {
         let coverage = actions.iter().map(|(name, count)| (String::from(*name), *count));

@@ -8,7 +8,8 @@ use std::rc::Rc;
 use flurm_base::{JobId, Span, Time};
 use flurm_model::{
     BatchEnd, Cluster, Command, FederationAct, Job, JobBase, JobBatch, JobFlags, JobSpec, Member,
-    Memory, NodeName, Notice, Offered, Position, Reply, RequeueFlags, Size, Stage, member_states,
+    Memory, NodeName, Notice, Offered, Operation, Position, Reply, RequeueFlags, Size, Stage,
+    member_states,
 };
 use tla_eval::{State, Value};
 
@@ -156,8 +157,9 @@ impl Federation {
         });
         let viable = self.bounds.members().filter(|id| self.bounds.origin_runs || *id != ORIGIN);
         let clusters = viable.map(name_of).collect::<Vec<_>>().join(",");
-        let command = Box::new(Command::Submit { at: self.now, key: None, by: USER, spec });
-        match self.apply(ORIGIN, &self.command(FederationAct::WithClusters { clusters, command })) {
+        let mut submit = Operation::submit(None, USER, spec);
+        submit.set_clusters(clusters);
+        match self.apply(ORIGIN, &submit.at(self.now)) {
             Reply::Submitted { job, .. } => Ok(job),
             other => Err(format!("the submission was answered with {other:?}")),
         }
@@ -168,7 +170,7 @@ impl Federation {
     }
 
     fn command(&self, act: FederationAct) -> Command {
-        Command::OfFederation { at: self.now, act: Box::new(act) }
+        Operation::OfFederation { act: Box::new(act) }.at(self.now)
     }
 
     fn apply(&mut self, member: u8, command: &Command) -> Reply {
@@ -240,7 +242,7 @@ impl Federation {
         };
         let (at, job, attempt, node) = (self.now, self.job, record.attempt, NodeName::from(NODE));
         let starts = vec![start_of(record, &[&node], 1, false)];
-        add("Schedule", Command::Schedule { at, starts, reasons: Vec::new() });
+        add("Schedule", Operation::schedule(starts, Vec::new()).at(at));
         if self.generation(member) < self.bounds.max_generation {
             let grants = self.cluster(member).unused_grants().collect();
             add("ReturnGrant", self.command(FederationAct::ReturnGrants(grants)));
@@ -248,22 +250,23 @@ impl Federation {
         if record.base == JobBase::Running {
             let (status, errno, out_of_memory, node_restarted) = (0, 0, false, false);
             let end = BatchEnd { job, attempt, node, status, errno, out_of_memory, node_restarted };
-            add("Exit", Command::BatchComplete { at, end });
+            add("Exit", Operation::batch_complete(end).at(at));
         } else if record.flags.has(JobFlags::COMPLETING) {
-            add("CleanUp", Command::EpilogComplete { at, job, attempt, node, rc: 0 });
+            add("CleanUp", Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at));
         }
     }
 
     fn user_steps(&self, member: u8, record: &Job, steps: &mut Steps) {
         let (at, job, generation) = (self.now, self.job, self.generation(member));
         if generation < self.bounds.max_generation && !record.flags.has(JobFlags::COMPLETING) {
-            let requeue = Command::Requeue { at, job, by: USER, flags: RequeueFlags::default() };
+            let requeue =
+                Operation::Requeue { job, by: USER, flags: RequeueFlags::default() }.at(at);
             steps.extend(self.after(member, &requeue).map(|next| match record.is_finished() {
                 true => ("RequeueEnded", Self { first: generation + 1, ..next }),
                 false => ("Requeue", next),
             }));
         }
-        let kill = Command::Kill { at, job, by: USER, signal: SIGKILL, flags: 0 };
+        let kill = Operation::Kill { job, by: USER, signal: SIGKILL, flags: 0 }.at(at);
         if self.bounds.cancelling.contains(&member)
             && let Some(mut next) = self.after(member, &kill)
         {

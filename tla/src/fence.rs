@@ -7,7 +7,7 @@ use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
 use flurm_ctld::NodeLiveness;
 use flurm_model::{
     Actor, Command, FenceKind, JobSpec, Memory, Node, NodeBase, NodeChanges, NodeName,
-    NodeStateChange, Reply, RequeueFlags, ReturnToService, Size,
+    NodeStateChange, Operation, Reply, RequeueFlags, ReturnToService, Size,
 };
 use flurm_node::ledger::{Ledger, Phase};
 use tla_eval::{State, Value};
@@ -130,7 +130,7 @@ impl Fence {
                 ..JobSpec::default()
             });
             let key = Some(RequestKey([u8::try_from(number).unwrap_or(u8::MAX); 16]));
-            let submit = Command::Submit { at: NOW, key, by: USER, spec };
+            let submit = Operation::submit(key, USER, spec).at(NOW);
             site = site.after(&submit).ok_or("a submission was refused")?;
         }
         let names = bounds.machines.iter().map(|name| NodeName::from(name.as_str()));
@@ -167,7 +167,7 @@ impl Fence {
             }
             for nodes in placements(&self.machines, self.bounds.width) {
                 let starts = vec![start_of(&job, &nodes, 1, false)];
-                let schedule = Command::Schedule { at: NOW, starts, reasons: Vec::new() };
+                let schedule = Operation::schedule(starts, Vec::new()).at(NOW);
                 self.apply("Start", &schedule, steps);
             }
         }
@@ -204,11 +204,11 @@ impl Fence {
         }
         let (now, silence_max) = (self.leader.now, Span(self.bounds.silence));
         for command in self.leader.silence.judge(&self.site.cluster, now, silence_max, NOW) {
-            match &command {
-                Command::NodeDown { node, .. } if self.reg.contains_key(node) => {
+            match &command.operation {
+                Operation::NodeDown { node, .. } if self.reg.contains_key(node) => {
                     self.apply("TakeDown", &command, steps);
                 }
-                Command::NodeNotResponding { node, .. } if self.reg.contains_key(node) => {
+                Operation::NodeNotResponding { node, .. } if self.reg.contains_key(node) => {
                     self.apply("Suspect", &command, steps);
                 }
                 // Nodes outside `Failing` always respond.
@@ -222,7 +222,8 @@ impl Fence {
         let (cluster, at) = (&self.site.cluster, NOW);
         let (Leader { silence, now, .. }, timeout) = (&self.leader, Span(self.bounds.silence));
         for command in flurm_ctld::losses_due(cluster, |node| silence.of(node, *now), timeout, at) {
-            if matches!(&command, Command::NodeLost { node, .. } if self.reg.contains_key(node)) {
+            if matches!(&command.operation, Operation::NodeLost { node, .. } if self.reg.contains_key(node))
+            {
                 self.apply("Lose", &command, steps);
             }
         }
@@ -231,19 +232,20 @@ impl Fence {
                 && self.machines[&node].boot < self.bounds.max_boots
             {
                 let off = self.without_power(&node);
-                let fenced = Command::NodeFenced { at, node, since, fence: FenceKind::Program };
+                let fenced =
+                    Operation::NodeFenced { node, since, fence: FenceKind::Program }.at(at);
                 off.apply("FenceSucceeds", &fenced, steps);
             }
         }
         for job in cluster.jobs().filter(|job| job.allocation.is_some()) {
-            let kill = Command::Kill { at, job: job.id, by: USER, signal: SIGKILL, flags: 0 };
+            let kill = Operation::Kill { job: job.id, by: USER, signal: SIGKILL, flags: 0 }.at(at);
             self.apply("Cancel", &kill, steps);
             let attempt = self.site.attempts.number(job.id, job.attempt);
             if job.is_finished() && attempt <= self.bounds.max_attempts {
                 let flags = RequeueFlags::default();
                 self.apply(
                     "Requeue",
-                    &Command::Requeue { at, job: job.id, by: USER, flags },
+                    &Operation::Requeue { job: job.id, by: USER, flags }.at(at),
                     steps,
                 );
             }
@@ -266,14 +268,14 @@ impl Fence {
         if self.site.cluster.node(node.as_str()).is_some_and(|node| !node.is_responding()) {
             let (cpu_load, free_memory_mb) = (None, None);
             let responds =
-                Command::NodeResponding { at, node: name.clone(), cpu_load, free_memory_mb };
+                Operation::NodeResponding { node: name.clone(), cpu_load, free_memory_mb }.at(at);
             self.apply("Responds", &responds, steps);
         }
         if self.bounds.operators {
             let change = |state: NodeStateChange, reason: Option<&str>| {
                 let (state, reason) = (Some(state), reason.map(String::from));
                 let changes = Box::new(NodeChanges { state, reason, ..NodeChanges::default() });
-                Command::UpdateNode { at, node: name.clone(), by: ROOT, changes }
+                Operation::UpdateNode { node: name.clone(), by: ROOT, changes }.at(at)
             };
             let runs = self.site.alive.iter().any(|process| process.node == *node);
             let known = self.site.cluster.node(node.as_str());
@@ -297,7 +299,8 @@ impl Fence {
     fn registered(&self, node: &NodeName, taken: &Registration, at: Time) -> Option<Self> {
         let facts = Box::new(facts(CPUS, taken.boot, taken.run));
         let running = taken.live.clone();
-        let command = Command::NodeRegistered { at, node: node.clone(), facts, running };
+        let command =
+            Operation::NodeRegistered { node: node.clone(), facts, running, features: None }.at(at);
         let (site, reply) = self.site.answered(&command)?;
         let Reply::Registered { .. } = reply else { return None };
         let mut next = self.with(site).heard(node);

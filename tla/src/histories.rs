@@ -20,7 +20,7 @@ use crate::verdicts::tail;
 const ALTERED_MAX: usize = 3;
 /// Maximum unexpected verdicts to print.
 const WRONG_SHOWN: usize = 12;
-/// TLC timeouts in seconds, by default and with `--deep`. They only guard against hangs.
+/// TLC's CPU time in seconds, by default and with `--deep`. They only guard against hangs.
 const LIMIT_S: u64 = 900;
 const LIMIT_DEEP_S: u64 = 1_800;
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::checkers::{Tools, output};
+use crate::checkers::{Tools, limited, output};
 
 /// Uses only the C1 compiler, which halved the time measured for 10,000 states.
 const FIRST_COMPILER: &str = "-XX:TieredStopAtLevel=1";
@@ -24,11 +24,11 @@ fn classes(tools: &Tools) -> PathBuf {
     tools.jar.with_extension("short.jsa")
 }
 
-/// Builds a TLC command with a timeout. `work` must be private to the run: TLC unpacks its standard
+/// Builds a TLC command with a limit of CPU time. `work` must be private to the run: TLC unpacks its standard
 /// modules there, and concurrent runs can delete each other's.
 pub(crate) fn tlc(tools: &Tools, run: Run, limit_s: u64, work: &Path) -> Command {
-    let mut command = Command::new("timeout");
-    command.args(["-k", "5", &limit_s.to_string(), "java", "-XX:+UseSerialGC"]);
+    let mut command = limited(limit_s);
+    command.args(["java", "-XX:+UseSerialGC"]);
     if run == Run::Short {
         command.arg(FIRST_COMPILER);
         command.arg(format!("-XX:SharedArchiveFile={}", classes(tools).display()));

@@ -2,7 +2,7 @@
 
 use flurm_base::{RequestKey, Span};
 use flurm_model::{
-    Command, JobBase, JobChanges, JobSpec, Memory, PriorityChange, RequeueFlags, Size,
+    Command, JobBase, JobChanges, JobSpec, Memory, Operation, PriorityChange, RequeueFlags, Size,
 };
 use tla_eval::{State, Value};
 
@@ -75,7 +75,7 @@ impl JobLife {
                 continue;
             }
             let spec = Box::new(self.submission());
-            let submit = Command::Submit { at: NOW, key: Some(key), by: USER, spec };
+            let submit = Operation::submit(Some(key), USER, spec).at(NOW);
             steps.extend(self.after(&submit).map(|next| ("CommitSubmit", next)));
             if let (Client::Sent, Some(job)) = (client, self.site.cluster.submitted(&key)) {
                 let mut next = self.clone();
@@ -104,25 +104,25 @@ impl JobLife {
             let bounded = number <= self.bounds.max_attempts;
             for node in self.site.ledgers.keys().filter(|_| bounded) {
                 let starts = vec![start_of(&job, &[node], 1, false)];
-                let schedule = Command::Schedule { at: NOW, starts, reasons: Vec::new() };
+                let schedule = Operation::schedule(starts, Vec::new()).at(NOW);
                 steps.extend(self.after(&schedule).map(|next| ("Start", next)));
             }
             if self.bounds.cancels {
-                let kill = Command::Kill { at: NOW, job: id, by: USER, signal: SIGKILL, flags: 0 };
+                let kill = Operation::Kill { job: id, by: USER, signal: SIGKILL, flags: 0 }.at(NOW);
                 steps.extend(self.after(&kill).map(|next| ("Cancel", next)));
                 let at = NOW + Span::secs(1_000_000);
-                let late = Command::TimeLimitReached { at, job: id, attempt: job.attempt };
+                let late = Operation::TimeLimitReached { job: id, attempt: job.attempt }.at(at);
                 steps.extend(self.after(&late).map(|next| ("TimeLimit", next)));
             }
             if self.bounds.hand_requeue && bounded {
                 let flags = RequeueFlags::default();
-                let requeue = Command::Requeue { at: NOW, job: id, by: USER, flags };
+                let requeue = Operation::Requeue { job: id, by: USER, flags }.at(NOW);
                 steps.extend(self.after(&requeue).map(|next| ("Requeue", next)));
             }
             if self.bounds.holds && job.base == JobBase::Pending {
                 let update = |priority: PriorityChange| {
                     let changes = JobChanges { priority: Some(priority), ..JobChanges::default() };
-                    Command::Update { at: NOW, job: id, by: USER, changes: Box::new(changes) }
+                    Operation::update(id, USER, Box::new(changes)).at(NOW)
                 };
                 if job.is_startable() {
                     let hold = update(PriorityChange::Hold { as_user: false });

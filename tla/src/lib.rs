@@ -7,7 +7,6 @@ mod accounting;
 mod allocation;
 mod alter;
 mod checkers;
-mod compat;
 mod dump;
 mod federation;
 mod fence;
@@ -41,6 +40,3 @@ pub use raft_history::{RaftEvent, RaftHistory};
 pub use step::{CommandView, Step, StepChecker, StepSpec};
 pub use steps::{ScanScope, Steps};
 pub use walk::Difference;
-
-#[doc(hidden)]
-pub use crate::compat::root::*;

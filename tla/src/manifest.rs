@@ -78,7 +78,7 @@ pub struct Check {
     /// Accepted and ignored: tla-checker always runs only with `--deep`.
     #[serde(default)]
     pub second_deep: bool,
-    /// Timeout per checker, seconds. Only a guard against hangs, so keep it generous.
+    /// CPU time per checker, seconds. Only a guard against hangs, so keep it generous.
     #[serde(default = "limit_default")]
     pub limit_s: u64,
     /// Checked by `--deep` only: larger constants.

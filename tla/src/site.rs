@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
     Actor, BatchEnd, Cluster, ClusterAct, Command, Config, FORMAT_VERSION, Job, JobBase, Limit,
-    NodeConf, NodeFacts, NodeName, Order, PartitionConf, PartitionName, Placement, Reply, Settings,
-    Start,
+    NodeConf, NodeFacts, NodeName, Operation, Order, PartitionConf, PartitionName, Placement,
+    Reply, Settings, Start,
 };
 use flurm_node::ledger::{LaunchVerdict, Ledger, Phase, TerminateVerdict};
 use tla_eval::Value;
@@ -88,7 +88,7 @@ pub(crate) struct Site {
 /// An unconfigured cluster.
 pub(crate) fn cluster_at(version: u8) -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.apply(&Command::OfCluster { at: NOW, act: ClusterAct::Finalize(version) });
+    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(version) }.at(NOW));
     assert_eq!(cluster.version(), version);
     cluster
 }
@@ -116,7 +116,7 @@ impl Site {
         let mut cluster = cluster_at(version);
         let mut config = Box::new(config_of(machines, cpus));
         set(&mut config);
-        let reply = cluster.apply(&Command::Configure { at: NOW, config }).reply;
+        let reply = cluster.apply(&Operation::configure(config).at(NOW)).reply;
         if reply != Reply::Done {
             return Err(format!("the configuration was answered with {reply:?}"));
         }
@@ -129,7 +129,8 @@ impl Site {
             ledgers.insert(node.clone(), ledger);
             let (node, facts) = (node.clone(), Box::new(facts(cpus, 1, run)));
             let running = Vec::new();
-            let register = Command::NodeRegistered { at: NOW, node, facts, running };
+            let register =
+                Operation::NodeRegistered { node, facts, running, features: None }.at(NOW);
             match cluster.apply(&register).reply {
                 Reply::Registered { .. } => {}
                 other => return Err(format!("a registration was answered with {other:?}")),
@@ -214,10 +215,12 @@ impl Site {
         let (at, job, node) = (self.now, msg.job, msg.node.clone());
         let attempt = self.attempt(job, msg.attempt);
         let (action, command) = match msg.kind {
-            Kind::Confirm => ("Confirmed", Command::LaunchConfirmed { at, job, attempt, node }),
+            Kind::Confirm => {
+                ("Confirmed", Operation::LaunchConfirmed { job, attempt, node }.at(at))
+            }
             Kind::Refuse => {
                 let errno = ERRNO_NO_USER;
-                ("Refused", Command::LaunchFailed { at, job, attempt, node, errno })
+                ("Refused", Operation::LaunchFailed { job, attempt, node, errno }.at(at))
             }
             Kind::End | Kind::Lost => {
                 let node_restarted = msg.kind == Kind::Lost;
@@ -225,10 +228,10 @@ impl Site {
                 let end =
                     BatchEnd { job, attempt, node, status, errno, out_of_memory, node_restarted };
                 let action = if node_restarted { "LostIsHeard" } else { "Completed" };
-                (action, Command::BatchComplete { at, end })
+                (action, Operation::batch_complete(end).at(at))
             }
             Kind::Epilog => {
-                ("EpilogDone", Command::EpilogComplete { at, job, attempt, node, rc: 0 })
+                ("EpilogDone", Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at))
             }
             Kind::Launch | Kind::Step | Kind::Terminate => return None,
         };

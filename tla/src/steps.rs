@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Cluster, ClusterAct, Command, Job, JobChanges, JobFlags, NodeName, NodeStateChange, PowerStep,
-    PriorityChange, RequeueFlags, Start, TaskAct, origin_of,
+    Cluster, ClusterAct, Command, IdleGpuChange, Job, JobChanges, JobFlags, NodeName,
+    NodeStateChange, Operation, PowerStep, PriorityChange, RequeueFlags, Start, TaskAct, origin_of,
 };
 
 use crate::job_view::JobView;
@@ -45,7 +45,7 @@ impl Known {
             depends: job.depends.is_some(),
             configuring: job.flags.has(JobFlags::CONFIGURING),
             in_prolog: job.programs.prolog.is_some(),
-            in_grace_time: job.making_room.is_some(),
+            in_grace_time: job.preempt_grace.is_some(),
             reservation: job.spec.requests.reservation.clone(),
         }
     }
@@ -55,7 +55,7 @@ impl Known {
         self.depends = job.depends.is_some();
         self.configuring = job.flags.has(JobFlags::CONFIGURING);
         self.in_prolog = job.programs.prolog.is_some();
-        self.in_grace_time = job.making_room.is_some();
+        self.in_grace_time = job.preempt_grace.is_some();
         self.reservation.clone_from(&job.spec.requests.reservation);
     }
 
@@ -66,7 +66,9 @@ impl Known {
 
 /// Whether a command about a lost node has grounds to release jobs that will run again.
 fn is_fence(command: &Command, cluster: &Cluster) -> bool {
-    let (Command::NodeLost { node, .. } | Command::NodeFenced { node, .. }) = command else {
+    let (Operation::NodeLost { node, .. } | Operation::NodeFenced { node, .. }) =
+        &command.operation
+    else {
         return false;
     };
     // A completed power-down ends the outage, and a removed node goes with its last job.
@@ -104,12 +106,11 @@ struct Subject<'a> {
     after: Option<&'a Job>,
 }
 
-/// Whether the command drains a node that has yet to boot, which fails its jobs from version 27.
+/// Whether the command drains a node that has yet to boot, which fails its jobs.
 fn drains_booting_node(command: &Command, cluster: &Cluster) -> bool {
-    let Command::UpdateNode { node, changes, .. } = command else { return false };
+    let Operation::UpdateNode { node, changes, .. } = &command.operation else { return false };
     matches!(changes.state, Some(NodeStateChange::Drain | NodeStateChange::Fail))
         && cluster.node(node).is_some_and(flurm_model::Node::boots_for_jobs)
-        && cluster.version() > flurm_model::CLUSTER_VERSION_RUN_TIMES
 }
 
 impl Steps {
@@ -120,9 +121,6 @@ impl Steps {
         cluster: &Cluster,
         look: ScanScope,
     ) -> Vec<(JobId, Step)> {
-        let command =
-            if let Command::WithUsage { report, .. } = command { report } else { command };
-        let command = command.unwrapped().without_clusters();
         let changed = self.changed(cluster, look);
         let mut steps = Vec::new();
         // The specification has no cron jobs, which are pending again once they have ended.
@@ -130,7 +128,8 @@ impl Steps {
         // `Federation.tla` covers the changes that peers cause, and copies, which come and go.
         let is_federation_step = |id: JobId| {
             let stays = self.known.contains_key(&id) && cluster.job(id).is_some();
-            matches!(command, Command::OfFederation { .. }) || origin_of(id) != 0 && !stays
+            matches!(&command.operation, Operation::OfFederation { .. })
+                || origin_of(id) != 0 && !stays
         };
         for id in changed.iter().filter(|id| !is_cron(**id) && !is_federation_step(**id)) {
             self.steps_of(*id, command, cluster, &mut steps);
@@ -144,7 +143,7 @@ impl Steps {
                 self.highest = self.highest.max(id.0);
             }
         }
-        if let Command::NodeRegistered { node, facts, .. } = command {
+        if let Operation::NodeRegistered { node, facts, .. } = &command.operation {
             self.boots.insert(node.clone(), facts.boot);
         }
         steps
@@ -180,8 +179,8 @@ impl Steps {
         let array = after.and_then(|job| job.array.as_ref()).map(|array| array.job);
         let mut before = self.known.get(&id);
         let submits = matches!(
-            command,
-            Command::Submit { .. } | Command::Allocate { .. } | Command::SubmitHet { .. }
+            &command.operation,
+            Operation::Submit { .. } | Operation::Allocate { .. } | Operation::SubmitHet { .. }
         );
         let mut copy = None;
         if before.is_none() && !submits {
@@ -292,8 +291,7 @@ impl Steps {
             !job.partitions.iter().any(|name| cluster.partition(name).is_some())
         });
         let cleans = subject.after.is_some_and(|job| job.programs.epilog.is_some());
-        let grace = subject.before.is_some_and(|known| known.in_grace_time)
-            && cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS;
+        let grace = subject.before.is_some_and(|known| known.in_grace_time);
         let is_rejected = |job: &Job| job.spec.immediate || job.spec.rejection().is_some();
         let fresh = self.highest < subject.id.0;
         let marks = [
@@ -304,14 +302,14 @@ impl Steps {
             ("cleans", cleans),
             ("fresh", fresh),
             ("grace", grace),
-            ("configuring", configuring && cluster.version() >= 27),
+            ("configuring", configuring),
         ];
         let marks = marks.into_iter().chain(requeue_marks(command, cluster));
         about.marks.extend(marks.filter_map(|(mark, holds)| holds.then_some(mark)));
-        if matches!(command, Command::Configure { .. }) {
+        if matches!(&command.operation, Operation::Configure { .. }) {
             about.places = nodes().filter(|node| gone(node)).cloned().collect();
         }
-        if let Command::NodeRegistered { node, facts, .. } = command {
+        if let Operation::NodeRegistered { node, facts, .. } = &command.operation {
             let down = cluster.node(node).is_some_and(flurm_model::Node::is_down);
             let booted = self.boots.get(node).is_some_and(|before| *before < facts.boot);
             about
@@ -336,61 +334,74 @@ impl Subject<'_> {
 
     /// Fills `about` from the command.
     fn describe(&self, command: &Command, about: &mut CommandView) {
-        match command {
-            Command::Submit { .. } | Command::Allocate { .. } | Command::SubmitHet { .. } => {
+        match &command.operation {
+            Operation::Submit { .. } | Operation::Allocate { .. } | Operation::SubmitHet { .. } => {
                 about.kind = "submit";
             }
-            Command::Update { job, changes, .. } => {
+            Operation::Update { job, changes, .. } => {
                 about.named = self.is_named(*job);
                 self.describe_changes(changes, about);
             }
-            Command::Requeue { job, flags, .. } => {
+            Operation::Requeue { job, flags, .. } => {
                 about.named = self.is_named(*job);
                 describe_requeue(*flags, about);
             }
-            Command::Kill { job, signal, flags, .. } => {
+            Operation::OfIdleGpus { job, change, requeues, .. } => {
+                about.named = self.is_named(*job);
+                match change {
+                    IdleGpuChange::End(..) if *requeues => {
+                        describe_requeue(Default::default(), about)
+                    }
+                    IdleGpuChange::End(..) => self.describe_kill(
+                        flurm_base::slurm::signal::SIGKILL,
+                        flurm_model::KILL_CRON,
+                        about,
+                    ),
+                    _ => self.describe_changes(&Default::default(), about),
+                }
+            }
+            Operation::Kill { job, signal, flags, .. }
+            | Operation::KillComponent { job, signal, flags, .. } => {
                 about.named = self.is_named(*job);
                 self.describe_kill(*signal, *flags, about);
             }
-            Command::Suspend { job, .. } => {
+            Operation::Suspend { job, .. } => {
                 about.named = self.is_named(*job);
                 about.kind = "suspend";
             }
-            Command::TakeTurns { stop, go, .. } => {
+            Operation::RotateTimeSlices { stop, go, .. } => {
                 about.named = stop.iter().chain(go).any(|(job, _)| *job == self.id);
                 about.kind = "suspend";
             }
-            Command::OfTasks { array, act, .. } => {
+            Operation::OfTasks { array, act, .. } => {
                 about.named = self.is_named(*array);
                 self.describe_act(act, about);
             }
-            Command::OfHet { leader, act, .. } => {
+            Operation::OfHet { leader, act, .. } => {
                 about.named = self.leader == Some(*leader);
                 self.describe_act(act, about);
             }
-            Command::AllocationOver { job, .. } => {
+            Operation::AllocationOver { job, .. } => {
                 about.named = self.is_named(*job);
                 about.kind = "over";
                 if self.before.is_some_and(|known| known.view.is_pending()) {
                     about.marks.insert("kills");
                 }
             }
-            Command::Schedule { starts, .. } | Command::ScheduleSelected { starts, .. } => {
-                self.describe_start(starts, about)
-            }
-            Command::TimeLimitReached { job, attempt, .. }
-            | Command::ClientSilent { job, attempt, .. } => {
+            Operation::Schedule { starts, .. } => self.describe_start(starts, about),
+            Operation::TimeLimitReached { job, attempt, .. }
+            | Operation::ClientSilent { job, attempt, .. } => {
                 about.kind = "time-limit";
                 about.named = *job == self.id;
                 about.current = self.is_current(*attempt);
             }
-            Command::Preempt { victims, .. } => {
+            Operation::Preempt { victims, .. } => {
                 let reported = victims.iter().find(|(job, _)| *job == self.id);
                 about.kind = "preempt";
                 about.named = reported.is_some();
                 about.current = reported.is_some_and(|(_, attempt)| self.is_current(*attempt));
             }
-            Command::ProgramRan { job, attempt, .. } => {
+            Operation::ProgramRan { job, attempt, .. } => {
                 about.kind = "program";
                 about.named = *job == self.id;
                 about.current = self.is_current(*attempt);
@@ -401,14 +412,14 @@ impl Subject<'_> {
 
     /// Describes the leader's own commands and cluster-level ones that affect jobs indirectly.
     fn describe_cluster_change(&self, command: &Command, about: &mut CommandView) {
-        match command {
-            Command::Configure { .. } => about.kind = "configure",
-            Command::Quarantine { job, attempt, .. } => {
+        match &command.operation {
+            Operation::Configure { .. } => about.kind = "configure",
+            Operation::Quarantine { job, attempt, .. } => {
                 about.kind = "update";
                 about.named = *job == self.id && self.is_current(*attempt);
                 about.marks.insert("hold");
             }
-            Command::OfBurst { job, act, .. }
+            Operation::OfBurst { job, act, .. }
                 if matches!(**act, flurm_model::BurstAct::Done { error: Some(_), .. }) =>
             {
                 // A failed stage holds the job, and requeues it if it has nodes but no script yet.
@@ -417,15 +428,15 @@ impl Subject<'_> {
                 about.named = *job == self.id;
                 about.marks.insert("hold");
             }
-            Command::Purge { .. } | Command::OfCluster { act: ClusterAct::PurgeJob(_), .. } => {
+            Operation::Purge | Operation::OfCluster { act: ClusterAct::PurgeJob(_), .. } => {
                 about.kind = "purge"
             }
-            Command::ReservationOver { name, .. } | Command::DeleteReservation { name, .. } => {
+            Operation::ReservationOver { name, .. } | Operation::DeleteReservation { name, .. } => {
                 about.kind = "unreserve";
                 about.named =
                     self.before.is_some_and(|known| known.reservation.as_ref() == Some(name));
             }
-            Command::Power { step: PowerStep::Late, nodes, .. } => {
+            Operation::Power { step: PowerStep::Late, nodes, .. } => {
                 let mut own = self.before.iter().flat_map(|known| known.view.nodes());
                 about.kind = "down";
                 about.node = own.find(|node| nodes.contains(node)).cloned();
@@ -437,56 +448,57 @@ impl Subject<'_> {
 
     /// Describes node reports and node state changes.
     fn describe_report(&self, command: &Command, about: &mut CommandView) {
-        if let Command::LaunchFailed { errno, .. }
-        | Command::NodePrepared { errno, .. }
-        | Command::BatchComplete { end: flurm_model::BatchEnd { errno, .. }, .. } = command
+        if let Operation::LaunchFailed { errno, .. }
+        | Operation::NodePrepared { errno, .. }
+        | Operation::BatchComplete { end: flurm_model::BatchEnd { errno, .. }, .. } =
+            &command.operation
             && *errno == ESLURMD_PROLOG_FAILED
         {
             about.marks.insert("prolog");
         }
-        let (kind, job, attempt, node) = match command {
-            Command::LaunchConfirmed { job, attempt, node, .. } => {
+        let (kind, job, attempt, node) = match &command.operation {
+            Operation::LaunchConfirmed { job, attempt, node, .. } => {
                 ("confirmed", Some(*job), Some(*attempt), node)
             }
-            Command::LaunchFailed { job, attempt, node, .. } => {
+            Operation::LaunchFailed { job, attempt, node, .. } => {
                 ("refused", Some(*job), Some(*attempt), node)
             }
-            Command::NodePrepared { errno: 0, .. } => return,
-            Command::NodePrepared { job, attempt, node, .. } => {
+            Operation::NodePrepared { errno: 0, .. } => return,
+            Operation::NodePrepared { job, attempt, node, .. } => {
                 about.marks.insert("unready");
                 ("refused", Some(*job), Some(*attempt), node)
             }
-            Command::BatchComplete { end, .. } => {
+            Operation::BatchComplete { end, .. } => {
                 about.marks.extend(ends_of(end));
                 ("complete", Some(end.job), Some(end.attempt), &end.node)
             }
-            Command::EpilogComplete { job, attempt, node, .. } => {
+            Operation::EpilogComplete { job, attempt, node, .. } => {
                 ("epilog", Some(*job), Some(*attempt), node)
             }
-            Command::NodeRegistered { node, running, .. } => {
+            Operation::NodeRegistered { node, running, .. } => {
                 let known = self.before.map(|known| (self.id, known.attempt));
                 if known.is_some_and(|known| running.contains(&known)) {
                     about.marks.insert("listed");
                 }
                 ("registered", None, None, node)
             }
-            Command::NodeNotResponding { node, .. } => ("silent", None, None, node),
-            Command::NodeLost { node, .. } | Command::NodeFenced { node, .. } => {
+            Operation::NodeNotResponding { node, .. } => ("silent", None, None, node),
+            Operation::NodeLost { node, .. } | Operation::NodeFenced { node, .. } => {
                 ("lost", None, None, node)
             }
-            Command::OfCluster { act: ClusterAct::LeaseLost(holder), .. } => {
+            Operation::OfCluster { act: ClusterAct::LeaseLost(holder), .. } => {
                 about.marks.insert("down");
                 ("down", Some(holder.job), Some(holder.attempt), &holder.node)
             }
-            Command::OfCluster { act: ClusterAct::LeaseFenced(holder), .. } => {
+            Operation::OfCluster { act: ClusterAct::LeaseFenced(holder), .. } => {
                 about.marks.insert("fenced");
                 ("lost", Some(holder.job), Some(holder.attempt), &holder.node)
             }
-            Command::NodeDown { node, .. } => {
+            Operation::NodeDown { node, .. } => {
                 about.marks.insert("down");
                 ("down", None, None, node)
             }
-            Command::UpdateNode { node, changes, .. } => {
+            Operation::UpdateNode { node, changes, .. } => {
                 if let Some(NodeStateChange::Down | NodeStateChange::Future) = changes.state {
                     about.marks.insert("down");
                 }
@@ -579,7 +591,7 @@ fn has_dependency(job: &Job, is_new: bool, cluster: &Cluster) -> bool {
 fn requeue_marks(command: &Command, cluster: &Cluster) -> Vec<(&'static str, bool)> {
     let settings = cluster.settings();
     let forced = ("forced", settings.programs.has(flurm_model::prolog_flags::FORCE_REQUEUE));
-    let Command::BatchComplete { end, .. } = command.unwrapped().split_usage().0 else {
+    let Operation::BatchComplete { end, .. } = &command.operation else {
         return vec![forced];
     };
     let code = (end.status >> 8 & 0xff) as usize;

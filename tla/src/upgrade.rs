@@ -2,19 +2,21 @@
 //! encoded commands, and encoded snapshots.
 //!
 //! An old binary is this one, except that it refuses later formats. The survey and the vote on
-//! digests are part of the environment. The upgrade is from the oldest cluster version to the newest.
+//! digests are part of the environment. The upgrade is from the first cluster version to the newest.
 
 use std::rc::Rc;
 
 use flurm_model::{
-    CLUSTER_VERSION_OLDEST as OLD, Cluster, ClusterAct, Command, FORMAT_VERSION as NEW, NodeFlags,
-    SiteFactorAct,
+    Cluster, ClusterAct, Command, FORMAT_VERSION as NEW, NodeFlags, Operation, SiteFactorAct,
 };
 use tla_eval::{State, Value};
 
 use crate::site::{NOW, Site};
 use crate::walk::World;
 
+/// The version without a configuration history and a site factor script, which stand for any later
+/// rule and command.
+const OLD: u8 = 17;
 const REPLICAS: usize = 3;
 const NODE: &str = "n1";
 
@@ -51,7 +53,7 @@ impl Machine {
 
     /// The fault is a command that is not in the log and marks the node as unresponsive.
     fn corrupted(&self) -> Self {
-        self.after(&Command::NodeNotResponding { at: NOW, node: NODE.into() })
+        self.after(&Operation::NodeNotResponding { node: NODE.into() }.at(NOW))
     }
 
     fn is_corrupt(&self) -> bool {
@@ -192,7 +194,8 @@ impl Upgrade {
         let mut propose = |action, kind, command: Command| {
             steps.extend(self.proposing(leader, kind, &command).map(|next| (action, next)));
         };
-        let finalize = |version| Command::OfCluster { at: NOW, act: ClusterAct::Finalize(version) };
+        let finalize =
+            |version| Operation::OfCluster { act: ClusterAct::Finalize(version) }.at(NOW);
         let all_answered = self.replicas.iter().all(|replica| replica.has_answered);
         if !self.is_proposed() && all_answered && leader.binary == NEW {
             propose("Finalize", "finalize", finalize(NEW));
@@ -202,9 +205,9 @@ impl Upgrade {
         }
         let mut config = Box::new(self.first.cluster.config_in_force());
         config.settings.files.digest = u64::try_from(self.log.len() + 1).unwrap_or(u64::MAX);
-        propose("Propose", "configure", Command::Configure { at: NOW, config });
+        propose("Propose", "configure", Operation::configure(config).at(NOW));
         let act = SiteFactorAct::Script(Some("return 0".into()));
-        propose("Propose", "script", Command::OfSiteFactor { at: NOW, act });
+        propose("Propose", "script", Operation::OfSiteFactor { act }.at(NOW));
         if self.is_proposed() {
             propose("FinalizeOld", "finalize", finalize(OLD));
         }
@@ -237,7 +240,7 @@ impl Upgrade {
         }
         if self.checkpoint != 0 && machine.applied == self.checkpoint {
             let machine =
-                machine.after(&Command::OfCluster { at: NOW, act: ClusterAct::Checkpoint });
+                machine.after(&Operation::OfCluster { act: ClusterAct::Checkpoint }.at(NOW));
             add("Digest", Some(Replica { digest: machine.snapshot(), machine, ..same() }));
         }
         if self.is_outvoted(replica) {

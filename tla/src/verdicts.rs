@@ -28,8 +28,8 @@ impl std::fmt::Display for Verdict {
 const TLC_OK: i32 = 0;
 const TLC_INVARIANT: i32 = 12;
 const TLC_PROPERTY: i32 = 13;
-/// Exit code of timeout(1).
-const TIMED_OUT: i32 = 124;
+/// The code of a program that SIGXCPU has ended.
+pub(crate) const TIMED_OUT: i32 = -24;
 
 /// Parses TLC's result.
 ///
@@ -50,7 +50,7 @@ pub(crate) fn verdict_of_tlc(code: i32, text: &str, check: &Check) -> Result<Ver
             Ok(Verdict::Violated(check.violates.clone().unwrap_or_else(|| "a property".into())))
         }
         TLC_PROPERTY => named_by(text, "Error: Action property "),
-        TIMED_OUT => Err(format!("TLC timed out after {} s", check.limit_s)),
+        TIMED_OUT => Err(format!("TLC timed out after {} s of CPU time", check.limit_s)),
         code => Err(format!("TLC ended with {code}:\n{}", tail(text))),
     }
 }
@@ -106,7 +106,7 @@ pub(crate) fn verdict_of_second(code: i32, text: &str, check: &Check) -> Result<
                 .or_else(|| invariant_of(text));
             name.map(Verdict::Violated).ok_or_else(|| format!("tla-checker:\n{}", tail(text)))
         }
-        TIMED_OUT => Err(format!("tla-checker timed out after {} s", check.limit_s)),
+        TIMED_OUT => Err(format!("tla-checker timed out after {} s of CPU time", check.limit_s)),
         code => Err(format!("tla-checker ended with {code}:\n{}", tail(text))),
     }
 }
@@ -148,7 +148,7 @@ mod tests {
         let left = GOOD.replace(", 0 states", ", 7 states");
         for (code, text) in [
             (1, GOOD),
-            (124, GOOD),
+            (-24, GOOD),
             (75, "Error: evaluating\n"),
             (150, ""),
             (-1, GOOD),
@@ -158,7 +158,7 @@ mod tests {
         ] {
             assert!(tlc(code, text).is_err(), "{code} {text}");
         }
-        assert_eq!(tlc(124, GOOD).unwrap_err(), "TLC timed out after 9 s");
+        assert_eq!(tlc(-24, GOOD).unwrap_err(), "TLC timed out after 9 s of CPU time");
     }
 
     #[test]
@@ -174,7 +174,7 @@ mod tests {
             (1, good),
             (2, good),
             (101, "panicked"),
-            (124, good),
+            (-24, good),
         ] {
             assert!(second(code, text).is_err(), "{code} {text}");
         }

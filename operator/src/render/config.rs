@@ -17,7 +17,7 @@ pub(super) const PASSWORD_DIR: &str = "/etc/flurm/database";
 /// Lines of slurm.conf that apply unless the spec sets their key.
 const DEFAULTS: [(&str, &str); 9] = [
     ("SelectType", "select/cons_tres"),
-    ("SelectTypeParameters", "CR_CPU"),
+    ("SelectTypeParameters", "CR_CPU_Memory"),
     ("ProctrackType", "proctrack/linuxproc"),
     ("TaskPlugin", "task/none"),
     ("JobAcctGatherType", "jobacct_gather/linux"),
@@ -27,6 +27,10 @@ const DEFAULTS: [(&str, &str); 9] = [
     ("MaxNodeCount", "65536"),
     ("PartitionName", "main Nodes=ALL Default=YES MaxTime=INFINITE State=UP"),
 ];
+/// The memory of a job that requests none, in MiB for each CPU. It would otherwise get all of a worker's.
+const MEMORY_DEFAULT: &str = "DefMemPerCPU=512\n";
+/// The keys with which a spec decides that itself.
+const MEMORY_KEYS: [&str; 3] = ["DefMemPerCPU", "DefMemPerNode", "SelectTypeParameters"];
 /// Flags that are added to the spec's list for their key.
 const FLAGS: [(&str, &str); 2] = [
     ("SlurmctldParameters", "enable_configless"),
@@ -116,6 +120,9 @@ fn slurm_conf(names: &Names, spec: &FlurmClusterSpec, members: u32) -> String {
         if value_of(&spec.slurm_conf, key).is_none() {
             text += &format!("{key}={value}\n");
         }
+    }
+    if MEMORY_KEYS.iter().all(|key| value_of(&spec.slurm_conf, key).is_none()) {
+        text += MEMORY_DEFAULT;
     }
     for (key, flag) in FLAGS {
         match value_of(&spec.slurm_conf, key).filter(|list| !list.is_empty()) {

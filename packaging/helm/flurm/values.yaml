@@ -17,6 +17,12 @@ operator:
   nodeSelector: {}
   tolerations: []
 
+# Admits to the clusters' pods only each other and the operator, and SSH to login pods.
+networkPolicy:
+  enabled: true
+  # Further ingress rules, such as one for Prometheus or for the dashboard's proxy.
+  ingress: []
+
 # An example cluster. `helm uninstall` keeps it; delete it with kubectl first.
 cluster:
   enabled: false

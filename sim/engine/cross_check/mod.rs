@@ -55,6 +55,3 @@ pub trait Kernel: std::fmt::Debug + Send + Sync + 'static {
         addr: SocketAddr,
     ) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 }
-
-#[doc(hidden)]
-pub use crate::compat::cross_check::*;

@@ -156,6 +156,11 @@ fn may_change_job(model: &Model<'_>, exchange: &Exchange, role: Role) -> Option<
                 .filter(|_| earlier.next().is_none() && request.desc.priority != 0)?;
             (only.action == Action::Hold && only.exchange.uid == 0).then_some(false)
         }
+        Action::Suspend | Action::Resume => Some(model.evidence.accounts.supervises(
+            exchange.uid,
+            request.desc.user_id,
+            &request.account,
+        )),
         Action::Update(_) | Action::Release if role == Role::User => None,
         _ => Some(true),
     }

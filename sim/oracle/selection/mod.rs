@@ -20,7 +20,7 @@ pub(super) fn switched_off(entry: &str) -> Option<(&str, &str)> {
 /// Validates `expect.oracles`.
 pub(crate) fn validate(entries: &[String]) -> Result<(), String> {
     entries.iter().try_for_each(|entry| match switched_off(entry) {
-        None if super::is_known(entry) => Ok(()),
+        None if super::NAMES.contains(&entry.as_str()) => Ok(()),
         Some((name, _)) if entries.iter().any(|it| it == name) => {
             Err(format!("oracle `{name}` is both listed and switched off"))
         }

@@ -131,7 +131,7 @@ pub(super) fn page(name: &str, scenario: &Scenario, outcome: &Outcome) -> String
     };
     let mut data = Data {
         title: name.to_owned(),
-        description: scenario.story.trim().replace('\n', " "),
+        description: scenario.description.trim().replace('\n', " "),
         seed: outcome.seed,
         digest: outcome.digest.clone(),
         failure: outcome.failure.as_ref().map(ToString::to_string),

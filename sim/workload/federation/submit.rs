@@ -84,7 +84,6 @@ pub(in crate::workload) struct SubmitFederated {
     failing_percent: u8,
     /// Percent of jobs that ignore SIGTERM.
     #[serde(default)]
-    #[serde(alias = "stubborn_percent")]
     ignores_sigterm_percent: u8,
     /// Pause between submissions.
     #[serde(default = "pause")]

@@ -12,7 +12,7 @@ use flurm_rt::{Clock, Env};
 use serde::Deserialize;
 
 use super::ownership::{self, slurm_user};
-use super::{Admin, RETRY_PAUSE, expect_all, host_name, listed_jobs, local, until};
+use super::{Admin, RETRY_PAUSE, expect_all, host_name, listed_jobs, local, text, until};
 use crate::cluster::CONTROLLER;
 use crate::spec::SpanRange;
 use crate::system::CONF;
@@ -56,7 +56,7 @@ fn start_tool<T: 'static>(
             let opened = Stopped::open(env.clone(), CONF.as_ref(), &slurm_user(), None).await;
             let result = match opened {
                 Ok(stopped) => tool(stopped, env).await,
-                Err(text) => Err(text),
+                Err(error) => Err(text(error)),
             };
             shared.replace(Some(result));
         })
@@ -71,9 +71,9 @@ async fn wait_for_tool<T>(exit: Exit<T>) -> Result<T, String> {
 fn start_import(machine: MachineId, state: &Rc<Cluster>) -> Exit<()> {
     let state = Rc::clone(state);
     start_tool(machine, async move |stopped: Stopped<SimEnv>, _: SimEnv| {
-        let digest = stopped.slurm_digest().await?;
+        let digest = stopped.slurm_digest().await.map_err(text)?;
         let digest = digest.ok_or_else(|| "the job state is missing".to_owned())?;
-        stopped.import(&state, &digest).await.map(drop)
+        stopped.import(&state, &digest).await.map(drop).map_err(text)
     })
 }
 
@@ -100,8 +100,9 @@ async fn convert_latest(admin: &Admin) -> Result<Cluster, String> {
     let mut states = Vec::new();
     for machine in &admin.cluster.controllers {
         let exit = start_tool(*machine, async |stopped: Stopped<SimEnv>, env: SimEnv| {
-            let former = stopped.replay(&[]).await?;
-            let config = initial_config(env.clone(), CONF.as_ref(), &slurm_user()).await?;
+            let former = stopped.replay(&[]).await.map_err(text)?;
+            let config =
+                initial_config(env.clone(), CONF.as_ref(), &slurm_user()).await.map_err(text)?;
             let state = convert(&former.cluster, config, env.clock().wall());
             state.map(|state| (former.last_index, state))
         });

@@ -1,6 +1,7 @@
 //! An administrator who imports, upgrades, repairs and recovers the cluster with the code of
 //! `flurm`. Each procedure checks its own results; the first that is wrong fails the run.
 
+mod convert_store;
 mod corrupt_replica;
 mod import_queue;
 pub(super) mod local;
@@ -14,10 +15,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flurm_ctld::Identity;
+use flurm_host::Caller;
 use flurm_host::admin::health::{self, Health};
 use flurm_host::admin::{Client, Request, Verification};
-use flurm_host::inquiry::Caller;
 
+pub(super) use convert_store::ConvertStore;
 pub(super) use corrupt_replica::CorruptReplica;
 pub(super) use import_queue::ImportQueue;
 pub(crate) use ownership::{check_ownership, note_refusal};
@@ -77,6 +79,11 @@ fn check(history: &History) -> Result<(), String> {
         _ => Ok(()),
     })?;
     Stop::ALL.into_iter().find_map(|stop| replicas::missed_stop(history, stop)).map_or(Ok(()), Err)
+}
+
+/// Returns the message of a tool's error, with which a run fails.
+fn text(error: impl ToString) -> String {
+    error.to_string()
 }
 
 /// Repeats `attempt` until it succeeds, for at most [`STEP_MAX`] without faults. An attempt that
@@ -149,7 +156,8 @@ impl Admin {
     async fn verified(&self) -> Result<Health, String> {
         let all = self.cluster.controllers.len();
         until("the replicas must agree", async || {
-            let found: Verification = self.client.ask(&Request::Verify, REPLY_MAX).await?;
+            let found: Verification =
+                self.client.ask(&Request::Verify, REPLY_MAX).await.map_err(text)?;
             let agree = found == Verification::default();
             if agree { Ok(()) } else { Err(format!("of {all} controllers: {found:?}")) }
         })

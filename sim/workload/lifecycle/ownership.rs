@@ -57,9 +57,9 @@ pub(crate) async fn check_ownership(place: ProcessRef) -> Result<(), String> {
     let check = local::task(async move {
         let own = slurm_user();
         if let Ok(stopped) = Stopped::open(SimEnv::new(place), CONF.as_ref(), &own, None).await
-            && let Err(text) = stopped.check_ownership(&own).await
+            && let Err(error) = stopped.check_ownership(&own).await
         {
-            shared.get_or_init(|| text);
+            shared.get_or_init(|| error.to_string());
         }
     });
     check.await;

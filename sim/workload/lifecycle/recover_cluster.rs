@@ -11,7 +11,9 @@ use flurm_model::{Cluster, JobBase};
 use flurm_rt::{Clock, Env, Fs, OpenMode};
 use serde::Deserialize;
 
-use super::{Admin, RETRY_PAUSE, expect_all, host_name, listed_jobs, local, until, wait_for_stop};
+use super::{
+    Admin, RETRY_PAUSE, expect_all, host_name, listed_jobs, local, text, until, wait_for_stop,
+};
 use crate::cluster::CONTROLLER;
 use crate::replicas::Stop;
 use crate::spec::SpanRange;
@@ -88,7 +90,7 @@ impl Survived {
 /// The body of `flurm recover` and `flurm restore`.
 async fn tool(env: SimEnv, from_backup: bool, report: &RefCell<Report>) -> Result<(), String> {
     let own = Identity { uid: SLURM.0, gid: SLURM.1 }.into();
-    let stopped = Stopped::open(env.clone(), CONF.as_ref(), &own, None).await?;
+    let stopped = Stopped::open(env.clone(), CONF.as_ref(), &own, None).await.map_err(text)?;
     let next_id = |cluster: &Cluster| {
         report.borrow_mut().survived.get_or_insert_with(|| Survived::of(cluster));
         cluster.job_id_after_gap(env.clock().wall())
@@ -96,20 +98,20 @@ async fn tool(env: SimEnv, from_backup: bool, report: &RefCell<Report>) -> Resul
     if from_backup {
         let file = env.fs().open(BACKUP.as_ref(), OpenMode::Read).await;
         let file = file.map_err(|error| error.to_string())?;
-        let read = stopped.read_backup(&file).await?;
+        let read = stopped.read_backup(&file).await.map_err(text)?;
         let next = next_id(&read.1);
-        return stopped.restore(&file, read, next).await.map(drop);
+        return stopped.restore(&file, read, next).await.map(drop).map_err(text);
     }
-    let cluster = stopped.replay(&[]).await?.cluster;
+    let cluster = stopped.replay(&[]).await.map_err(text)?.cluster;
     let next = next_id(&cluster);
-    stopped.recover(cluster, next).await.map(drop)
+    stopped.recover(cluster, next).await.map(drop).map_err(text)
 }
 
 /// Takes a backup and copies it to `machine`.
 async fn back_up(admin: &Admin, machine: MachineId) -> Result<(), String> {
     let env = admin.client.env();
     let file = env.fs().open(BACKUP.as_ref(), OpenMode::Create).await;
-    backup::download(&admin.client, &file.map_err(|error| error.to_string())?).await?;
+    backup::download(&admin.client, &file.map_err(text)?).await.map_err(text)?;
     let copied = world::with(|w| {
         let bytes = w.machine_mut(env.place().machine).disk.peek(BACKUP.as_ref())?;
         w.machine_mut(machine).disk.install(BACKUP.as_ref(), &bytes)

@@ -1,25 +1,23 @@
 //! Upgrades all but one controller, rolls back, upgrades everything, finalizes, and then tries to
 //! roll one controller back.
 
-use flurm_base::{Span, sometimes};
+use flurm_base::Span;
 use flurm_host::admin::upgrade::{self, Rollout};
 use flurm_host::admin::{Build, CallError, Request};
-use flurm_model::{CLUSTER_VERSION_OLDEST, FORMAT_VERSION as NEW};
+use flurm_model::{CLUSTER_VERSION_OLDEST as OLD, FORMAT_VERSION as NEW};
 use serde::Deserialize;
 
-use super::{Admin, REPLY_MAX, until, wait_for_stop};
+use super::{Admin, REPLY_MAX, text, until, wait_for_stop};
 use crate::replicas::Stop;
 use crate::spec::SpanRange;
 use crate::workload::{ClientContext, Workload, pause};
+use crate::world::TaskFuture;
 use crate::world::history::{Answer, History, Order};
-use crate::world::{self, TaskFuture};
 
 /// How long a daemon may take to be healthy after its reload.
 const RELOAD_MAX: Span = Span::secs(15);
-/// The cluster versions that releases 0.1.0, 0.2.0 and 0.3.0 leave behind.
-const RELEASED: [u8; 3] = [CLUSTER_VERSION_OLDEST, 19, 26];
 
-/// Runs `flurm upgrade` in a cluster that begins on an earlier release.
+/// Runs `flurm upgrade` in a cluster that begins on the previous release.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(in crate::workload) struct UpgradeCluster {
@@ -31,12 +29,6 @@ pub(in crate::workload) struct UpgradeCluster {
     retries: bool,
 }
 
-/// The version at which this run begins. Seeds take turns, so that a short range covers them all.
-fn old_version() -> u8 {
-    let seed = world::with(|w| w.seed());
-    RELEASED[(seed % RELEASED.len() as u64) as usize]
-}
-
 /// Waits for a healthy cluster, and checks its version.
 async fn expect_version(admin: &Admin, expected: u8, stage: &str) -> Result<(), String> {
     match admin.healthy().await?.cluster_version {
@@ -46,7 +38,8 @@ async fn expect_version(admin: &Admin, expected: u8, stage: &str) -> Result<(), 
 }
 
 async fn finalize(admin: &Admin) -> Result<u8, String> {
-    upgrade::finalize(&admin.client, &upgrade::versions(&admin.client).await?).await
+    let versions = upgrade::versions(&admin.client).await.map_err(text)?;
+    upgrade::finalize(&admin.client, &versions).await.map_err(text)
 }
 
 /// Installs the old release on one controller of a finalized cluster. It must refuse to reload, and
@@ -57,7 +50,7 @@ async fn roll_back_too_late(admin: &mut Admin) -> Result<(), String> {
     // It answers a verification only after it has applied the finalization.
     admin.verified().await?;
     Stop::TooOld.expect_on(machine);
-    admin.cluster.install(&[machine], old_version());
+    admin.cluster.install(&[machine], OLD);
     let request = Request::Reload { cluster_version: NEW };
     match client.call::<Build>(endpoint, &request, REPLY_MAX).await {
         Ok(_) => return Err(format!("{} reloaded a release that is too old", endpoint.name)),
@@ -76,8 +69,11 @@ impl UpgradeCluster {
         let batch = admin.ctx.rng.range(1..=3) as usize;
         let rollout = Rollout { client: &admin.client, batch, wait: RELOAD_MAX, progress: &drop };
         match self.retries {
-            true => until("the rollout must succeed", async || rollout.run().await).await?,
-            false => rollout.run().await?,
+            true => {
+                until("the rollout must succeed", async || rollout.run().await.map_err(text))
+                    .await?
+            }
+            false => rollout.run().await.map_err(text)?,
         }
         let health = admin.healthy().await?;
         for (member, machine) in health.controllers.iter().zip(&admin.cluster.controllers) {
@@ -97,31 +93,29 @@ impl UpgradeCluster {
     }
 
     async fn run(self, admin: &mut Admin) -> Result<(), String> {
-        let (machines, old) = (admin.cluster.machines(), old_version());
+        let machines = admin.cluster.machines();
         admin.ctx.pause(SpanRange::secs(3, 4)).await;
-        expect_version(admin, old, "at first").await?;
+        expect_version(admin, OLD, "at first").await?;
 
         let (_, left_behind) = admin.pick_controller();
         admin.cluster.install(&machines, NEW);
-        admin.cluster.install(&[left_behind], old);
+        admin.cluster.install(&[left_behind], OLD);
         self.roll_out(admin).await?;
         // The tool and the leader each have a check. An old leader succeeds without a change.
         let by_tool = finalize(admin).await;
-        let by_leader = admin.client.ask(&Request::Finalize, REPLY_MAX).await;
+        let by_leader = admin.client.ask(&Request::Finalize, REPLY_MAX).await.map_err(text);
         if [by_tool, by_leader].contains(&Ok(NEW)) {
             return Err("the upgrade was finalized although a controller is too old".to_owned());
         }
-        expect_version(admin, old, "with an old controller").await?;
+        expect_version(admin, OLD, "with an old controller").await?;
 
-        for version in [old, NEW] {
+        for version in [OLD, NEW] {
             admin.cluster.install(&machines, version);
             self.roll_out(admin).await?;
-            expect_version(admin, old, "before the finalization").await?;
+            expect_version(admin, OLD, "before the finalization").await?;
         }
         until("the finalization must succeed", async || finalize(admin).await).await?;
         expect_version(admin, NEW, "after the finalization").await?;
-        sometimes!(old == 19, "an upgrade from release 0.2.0 was finalized");
-        sometimes!(old == 26, "an upgrade from release 0.3.0 was finalized");
         admin.ctx.order(Order::Reconfigure).await;
 
         roll_back_too_late(admin).await?;
@@ -144,7 +138,7 @@ impl Workload for UpgradeCluster {
     }
 
     fn first_version(&self) -> Option<u8> {
-        Some(old_version())
+        Some(OLD)
     }
 
     fn start(&self, ctx: ClientContext) -> TaskFuture {

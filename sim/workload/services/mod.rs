@@ -18,6 +18,7 @@ mod job_submit;
 mod node_filters;
 mod queries;
 mod reboot;
+mod revocation;
 mod shapes;
 mod triggers;
 
@@ -42,6 +43,7 @@ pub(super) use self::job_submit::SubmitFiltered;
 pub(super) use self::node_filters::FilterNodes;
 pub(super) use self::queries::QueryEverything;
 pub(super) use self::reboot::RebootNodes;
+pub(super) use self::revocation::RevokeAccess;
 pub(super) use self::shapes::RequestShapes;
 pub(super) use self::triggers::UseTriggers;
 use super::lifecycle::local;

@@ -6,8 +6,10 @@ pub mod job_flags;
 pub mod job_state;
 pub mod node_state;
 pub mod private_data;
+mod release;
 pub mod signal;
-pub mod spare_bits;
+
+pub use release::{Release, Unsupported};
 
 /// Unset.
 pub const NO_VAL: u32 = 0xffff_fffe;

@@ -4,9 +4,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use flurm_ctld::inspect::QueryError;
 use flurm_host::admin::Client;
 use flurm_host::admin::user::{SignInLink, UserRequest};
+use flurm_query::inspect::QueryError;
 use flurm_rt_tokio::Tokio;
 
 use super::operate::error::OperateError;
@@ -39,9 +39,9 @@ pub(super) async fn link(client: &Client<Tokio>) -> Result<(String, u64), Operat
                     link.lifespan_s,
                 ));
             }
-            Ok(Err(refusal)) => return Err(OperateError::Request(refusal.message)),
+            Ok(Err(refusal)) => return Err(OperateError::request(refusal.message)),
             Err(error) => failures.push(format!("{}: {error}", to.name)),
         }
     }
-    Err(OperateError::Request(format!("no controller gives a link: {}", failures.join("; "))))
+    Err(OperateError::request(format!("no controller gives a link: {}", failures.join("; "))))
 }

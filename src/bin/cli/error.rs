@@ -23,8 +23,8 @@ pub(crate) enum CliError {
     #[error(transparent)]
     Whatif(#[from] super::whatif::error::WhatifError),
     /// Reported by `flurm wire`.
-    #[error("{0}")]
-    Wire(String),
+    #[error(transparent)]
+    Wire(flurm_base::BoxError),
     #[error(transparent)]
     Dev(#[from] DevError),
     #[error(transparent)]

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use flurm_ctld::events::{Cursor, Event, EventsError, Filter, Since};
 use flurm_host::admin::Client;
 use flurm_host::admin::events::Follower;
+use flurm_query::events::{Cursor, Event, EventsError, Filter, Since};
 use flurm_rt_tokio::Tokio;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -68,7 +68,7 @@ pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, OperateErr
     };
     let error = match outcome {
         Ok(()) => return Ok(ExitCode::SUCCESS),
-        Err(Failure::Other(text)) => return Err(OperateError::Request(text)),
+        Err(Failure::Other(text)) => return Err(OperateError::request(text)),
         Err(Failure::Events(error)) => error,
     };
     let resync = "; events may be missing: read the current state, and continue with --since \

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use flurm_ctld::inspect::{ErrorKind, QueryError};
 use flurm_host::admin::user::{Output, OutputQuery, UserRequest};
 use flurm_host::admin::{CallError, Client, Endpoint};
+use flurm_query::inspect::{ErrorKind, QueryError};
 use flurm_rt_tokio::Tokio;
 
 use super::console::text::escaped;
@@ -42,8 +42,13 @@ impl Options {
             (query.id, query.is_error) = (self.job.clone(), self.stderr);
             let mut reader = Reader { client, controller: None, follows: self.follow };
             let (mut pause, mut end, mut state) = (PAUSE.0, None, String::new());
+            let mut warned = None;
             loop {
                 let output = reader.read(&query).await?;
+                if let Some(text) = output.warning.as_ref().filter(|_| warned != output.warning) {
+                    eprintln!("flurm: warning: {}", escaped(text));
+                    warned = Some(text.clone());
+                }
                 if let Some(note) = self.note(&output, &state) {
                     eprintln!("flurm: job {} {note}", escaped(&self.job));
                 }
@@ -107,7 +112,7 @@ impl Reader<'_> {
             failures += u32::from(error.kind != ErrorKind::Busy);
             let most = if self.follows { FOLLOW_FAILURES_MAX } else { FAILURES_MAX };
             if !matches!(error.kind, ErrorKind::Busy | ErrorKind::Unavailable) || failures >= most {
-                return Err(OperateError::Request(text));
+                return Err(OperateError::request(text));
             }
             if self.follows && failures == FAILURES_MAX && error.kind != ErrorKind::Busy {
                 eprintln!("flurm: {text}; trying again");
@@ -120,7 +125,9 @@ impl Reader<'_> {
         let unavailable = |text| QueryError::new(ErrorKind::Unavailable, text);
         let controller = match self.controller.take() {
             Some(controller) => controller,
-            None => self.client.find_ready().await.map_err(unavailable)?,
+            None => {
+                self.client.find_ready().await.map_err(|error| unavailable(error.to_string()))?
+            }
         };
         let reply = self.client.call_user(controller, request, WAIT).await;
         let reply: Result<Output, QueryError> = reply.map_err(|error| match error {

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use flurm_base::BoxError;
 use flurm_conf::CgroupConf;
 use flurm_rt::Env;
 use flurm_rt_tokio::{CgroupSettings, Constraints, Tokio};
@@ -16,7 +17,7 @@ use crate::conf_files::InvalidConf;
 /// # Errors
 /// The cgroups cannot be created, or a configured limit cannot be enforced. The latter is only logged
 /// by an unprivileged daemon, and by a reloaded one, which must keep serving its running jobs.
-pub fn set_up(env: &Tokio, slurm_conf: &Path, is_reloaded: bool) -> Result<(), String> {
+pub fn set_up(env: &Tokio, slurm_conf: &Path, is_reloaded: bool) -> Result<(), BoxError> {
     let settings = read(slurm_conf)?;
     env.proc().set_up_cgroups(&settings)?;
     env.proc().log_containment();
@@ -30,7 +31,7 @@ pub fn set_up(env: &Tokio, slurm_conf: &Path, is_reloaded: bool) -> Result<(), S
     } else if is_reloaded {
         tracing::error!("{text}; new jobs will fail to launch");
     } else {
-        return Err(text);
+        return Err(text.into());
     }
     Ok(())
 }

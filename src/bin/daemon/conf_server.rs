@@ -64,12 +64,12 @@ pub fn fetch_conf(
     servers: &str,
     authinfo: Option<&str>,
     node: Option<&str>,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, FetchError> {
     let servers = split_servers(servers)?;
     if servers.is_empty() {
-        return Err("--conf-server lists no controller".to_owned());
+        return Err(FetchError::NoneListed);
     }
-    Ok(fetch(&|| Ok(servers.clone()), authinfo, node)?)
+    fetch(&|| Ok(servers.clone()), authinfo, node)
 }
 
 fn fetch(
@@ -106,7 +106,7 @@ async fn fetch_once(
         for addr in addrs.unwrap_or_default() {
             match configless::fetch(env.clone(), addr, &own, socket.map(Path::new)).await {
                 Ok(files) => return Ok(files),
-                Err(text) => failures.push(text),
+                Err(error) => failures.push(error.to_string()),
             }
         }
     }
@@ -141,7 +141,8 @@ async fn write_cache(
     let find_file = |name: &str| {
         let base = name.rsplit('/').next().unwrap_or(name);
         let file = files.iter().find(|file| file.name == base);
-        file.map(|file| file.text.clone()).ok_or_else(|| "not sent by the controller".to_owned())
+        file.map(|file| file.text.clone())
+            .ok_or_else(|| io::Error::other("not sent by the controller"))
     };
     let conf = flurm_conf::parse(&find_file, "slurm.conf");
     let conf = conf.map_err(InvalidConf::from)?;
@@ -155,7 +156,9 @@ async fn write_cache(
         }
     });
     let cache = spool.join(configless::CACHE_DIR);
-    configless::write_cache(env, &cache, files).await.map_err(FetchError::Cache)?;
+    configless::write_cache(env, &cache, files)
+        .await
+        .map_err(|error| FetchError::Cache(error.into()))?;
     Ok(cache.join("slurm.conf"))
 }
 

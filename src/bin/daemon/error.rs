@@ -2,6 +2,7 @@
 
 use std::io;
 
+use flurm_base::BoxError;
 use tokio::task::JoinError;
 
 use crate::conf_files::InvalidConf;
@@ -22,8 +23,8 @@ pub(crate) enum DaemonError {
     #[error("could not execute the running binary either: {0}")]
     Exec(#[source] io::Error),
     /// The fatal error of the component that the process runs.
-    #[error("{0}")]
-    Component(String),
+    #[error(transparent)]
+    Component(BoxError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -32,11 +33,9 @@ pub(crate) enum DaemonError {
     InvalidConf(#[from] InvalidConf),
 }
 
-flurm_base::into_string!(DaemonError);
-
 /// Why `--conf-server` yields no configuration.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FetchError {
+pub enum FetchError {
     #[error("{server}: invalid port {port}")]
     InvalidPort { server: String, port: String },
     #[error("{}", .0.join("; "))]
@@ -46,10 +45,10 @@ pub(crate) enum FetchError {
     #[error("could not start the runtime: {0}")]
     Runtime(#[source] io::Error),
     /// The cache cannot be written.
-    #[error("{0}")]
-    Cache(String),
+    #[error(transparent)]
+    Cache(BoxError),
     #[error(transparent)]
     InvalidConf(#[from] InvalidConf),
+    #[error("--conf-server lists no controller")]
+    NoneListed,
 }
-
-flurm_base::into_string!(FetchError);

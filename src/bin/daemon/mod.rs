@@ -22,6 +22,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use flurm_base::BoxError;
 use flurm_host::{LogControl, Notify};
 use flurm_rt::Ident;
 use flurm_rt_tokio::{Readiness, Tokio, Users, become_user, detach, silence};
@@ -117,7 +118,7 @@ impl Daemon {
     /// Must be called before any thread is started.
     pub fn run<F>(self, component: impl FnOnce(Tokio, Stop) -> F) -> ExitCode
     where
-        F: Future<Output = Result<(), String>> + Send + 'static,
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
         self.start(Ready::Started, component).unwrap_or_else(|error| self.fail(&error.to_string()))
     }
@@ -126,7 +127,7 @@ impl Daemon {
     /// [`reload::Process`]. systemd waits for that.
     pub fn serve<F>(self, component: impl FnOnce(Tokio, Stop) -> F) -> ExitCode
     where
-        F: Future<Output = Result<(), String>> + Send + 'static,
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
         self.start(Ready::Serving, component).unwrap_or_else(|error| self.fail(&error.to_string()))
     }
@@ -141,7 +142,7 @@ impl Daemon {
         component: impl FnOnce(Tokio, Stop) -> F,
     ) -> Result<ExitCode, DaemonError>
     where
-        F: Future<Output = Result<(), String>> + Send + 'static,
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
         let is_reloaded = reload::is_reloaded();
         let readiness = match self.mode {
@@ -213,7 +214,7 @@ impl Daemon {
         readiness: Option<Readiness>,
     ) -> Result<(), DaemonError>
     where
-        F: Future<Output = Result<(), String>> + Send + 'static,
+        F: Future<Output = Result<(), BoxError>> + Send + 'static,
     {
         let mut signals = Signals::listen()?;
         let (stop, stopped) = oneshot::channel();

@@ -12,6 +12,7 @@ use flurm_rt::{Clock, Env};
 use flurm_rt_tokio::Tokio;
 
 use crate::conf_files;
+use crate::conf_files::InvalidConf;
 
 pub use super::conf_server::{fetch_conf, fetch_conf_if_needed};
 
@@ -20,17 +21,37 @@ const DYNAMIC_CONF: &str = "slurm.conf";
 /// Subdirectory of the spool that holds it.
 const DYNAMIC_DIR: &str = "conf-dynamic";
 
+/// Why this host has no node definition.
+#[derive(Debug, thiserror::Error)]
+pub enum OwnNodeError {
+    /// No node has this name.
+    #[error("slurm.conf has no NodeName={0}")]
+    UnknownName(String),
+    /// No node has this host name.
+    #[error("slurm.conf has no node with NodeHostname={0}")]
+    UnknownHost(String),
+    /// This line does not define the dynamic node.
+    #[error("{0}: must define exactly one node")]
+    NotOneNode(String),
+    /// The dynamic node's slurm.conf cannot be written.
+    #[error("{0}: {1}")]
+    Write(PathBuf, #[source] std::io::Error),
+    /// The configuration has errors.
+    #[error(transparent)]
+    InvalidConf(#[from] InvalidConf),
+}
+
 /// The node with this name, or the one with this machine's host name, an alias of it, or `localhost`.
-pub fn find<'a>(conf: &'a Conf, name: Option<&str>) -> Result<&'a NodeConf, String> {
+pub fn find<'a>(conf: &'a Conf, name: Option<&str>) -> Result<&'a NodeConf, OwnNodeError> {
     if let Some(name) = name {
-        return conf.node(name).ok_or_else(|| format!("slurm.conf has no NodeName={name}"));
+        return conf.node(name).ok_or_else(|| OwnNodeError::UnknownName(name.to_owned()));
     }
     let hostname = Tokio::new().hostname();
     let hosted_on = |host: &str| conf.nodes.iter().find(|node| node.hostname == host);
     let by_alias = || flurm_rt_tokio::host_aliases(&hostname).iter().find_map(|it| hosted_on(it));
     let found = conf.nodes.iter().find(|node| short(&node.hostname) == hostname);
     let found = found.or_else(by_alias).or_else(|| hosted_on("localhost"));
-    found.ok_or_else(|| format!("slurm.conf has no node with NodeHostname={hostname}"))
+    found.ok_or(OwnNodeError::UnknownHost(hostname))
 }
 
 /// Describes the detected hardware like `slurmd -C`.
@@ -76,10 +97,10 @@ pub fn make(
     slurm_conf: &Path,
     name: Option<&str>,
     own: Option<&str>,
-) -> Result<(PathBuf, Option<String>), String> {
+) -> Result<(PathBuf, Option<String>), OwnNodeError> {
     let own = own.unwrap_or_default();
     let name = name.map_or_else(|| Tokio::new().hostname(), str::to_owned);
-    let known = conf_files::slurm_conf(slurm_conf).map_err(|found| conf_files::errors(&found))?;
+    let known = conf_files::slurm_conf(slurm_conf).map_err(InvalidConf)?;
     if known.node(&name).is_some() {
         return Ok((slurm_conf.to_owned(), None));
     }
@@ -107,15 +128,14 @@ pub fn make(
     let text = format!("Include {}\n{line}{address}\n", slurm_conf.display());
     let load =
         |file: &str| if file == DYNAMIC_CONF { Ok(text.clone()) } else { conf_files::load(file) };
-    let conf =
-        flurm_conf::parse(&load, DYNAMIC_CONF).map_err(|found| conf_files::errors(&found))?;
-    let node = conf.node(&name).ok_or_else(|| format!("{line}: must define exactly one node"))?;
+    let conf = flurm_conf::parse(&load, DYNAMIC_CONF).map_err(InvalidConf)?;
+    let node = conf.node(&name).ok_or_else(|| OwnNodeError::NotOneNode(line.clone()))?;
     let dir = Path::new(&conf.paths.slurmd_spool_dir(node)).join(DYNAMIC_DIR);
     let path = dir.join(DYNAMIC_CONF);
     let written = std::fs::create_dir_all(&dir)
         .and_then(|()| link_side_files(slurm_conf, &dir))
         .and_then(|()| std::fs::write(&path, &text));
-    written.map_err(|error| format!("{}: {error}", path.display()))?;
+    written.map_err(|error| OwnNodeError::Write(path.clone(), error))?;
     Ok((path, Some(line.trim_end().to_owned())))
 }
 

@@ -13,6 +13,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use flurm_base::BoxError;
 use flurm_base::sync::Mutex;
 use flurm_host::admin::{Build, Executable, Liveness};
 use flurm_host::trace::Sampler;
@@ -144,9 +145,9 @@ impl Process {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let own = startup::own();
             let setup = Setup::load(Tokio::new(), path, &own, role);
-            runtime.map_err(|error| error.to_string())?.block_on(setup).map(drop)
+            Ok::<_, BoxError>(runtime?.block_on(setup).map(drop)?)
         });
-        loaded.unwrap_or_else(|text| startup::fail(&self.build.program, &text));
+        loaded.unwrap_or_else(|error| startup::fail(&self.build.program, &error.to_string()));
         println!("{}", serde_json::to_string(&self.build).expect("a build can be written as JSON"));
         ExitCode::SUCCESS
     }
@@ -203,7 +204,7 @@ impl Executable for Process {
         telemetry::sampler()
     }
 
-    fn check_installed(&self) -> Pending<'_, Result<Build, String>> {
+    fn check_installed(&self) -> Pending<'_, Result<Build, BoxError>> {
         Box::pin(async {
             let path = self.installed.display();
             let output = self.run_check().await.map_err(|error| format!("{path}: {error}"))?;
@@ -211,12 +212,12 @@ impl Executable for Process {
             described.map_err(|_| {
                 let lines: Vec<&str> = output.lines().take(5).collect();
                 let cause = if lines.is_empty() { "no output".into() } else { lines.join("; ") };
-                format!("`{path} --check` failed: {}", cause.replace(char::is_control, " "))
+                format!("`{path} --check` failed: {}", cause.replace(char::is_control, " ")).into()
             })
         })
     }
 
-    fn prepare_exec(&self) -> Result<(), String> {
+    fn prepare_exec(&self) -> Result<(), BoxError> {
         let kept =
             Listeners::keep().map_err(|error| format!("could not keep the sockets: {error}"));
         *self.listeners.lock() = Some(kept?);

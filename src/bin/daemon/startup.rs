@@ -56,6 +56,26 @@ pub fn fail_usage(program: &str, text: &str) -> ! {
     std::process::exit(1);
 }
 
+/// Why a step of a daemon's start fails.
+#[derive(Debug, thiserror::Error)]
+pub enum StartupError {
+    /// The PID file cannot be written.
+    #[error("could not write {0}: {1}")]
+    WritePid(PathBuf, #[source] io::Error),
+    /// Another process holds the PID file.
+    #[error("{0} is locked: is another daemon running?")]
+    Locked(PathBuf),
+    /// No working directory is writable.
+    #[error("could not change to the log file's directory or to /var/tmp")]
+    WorkDir,
+    /// The value of `-n` is not a number.
+    #[error("Invalid option for -n option (nice value), ignored: {0}")]
+    NiceValue(String),
+    /// The kernel refused the value of `-n`.
+    #[error("could not set nice: {0}")]
+    Nice(#[source] rustix::io::Errno),
+}
+
 /// A pid file, locked while this value lives, so that a second daemon notices the first.
 #[derive(Debug)]
 pub struct PidFile {
@@ -64,15 +84,15 @@ pub struct PidFile {
 
 impl PidFile {
     /// Locks the file and writes this process's PID.
-    pub fn write(path: &Path) -> Result<Self, String> {
-        let text = |error: io::Error| format!("could not write {}: {error}", path.display());
+    pub fn write(path: &Path) -> Result<Self, StartupError> {
+        let failed = |error| StartupError::WritePid(path.to_owned(), error);
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(false).mode(0o644);
-        let mut file = options.open(path).map_err(text)?;
+        let mut file = options.open(path).map_err(failed)?;
         rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive)
-            .map_err(|_| format!("{} is locked: is another daemon running?", path.display()))?;
-        file.set_len(0).map_err(text)?;
-        file.write_all(format!("{}\n", std::process::id()).as_bytes()).map_err(text)?;
+            .map_err(|_| StartupError::Locked(path.to_owned()))?;
+        file.set_len(0).map_err(failed)?;
+        file.write_all(format!("{}\n", std::process::id()).as_bytes()).map_err(failed)?;
         Ok(Self { _file: file })
     }
 }
@@ -101,7 +121,10 @@ pub fn file(text: &str) -> Option<PathBuf> {
 
 /// Handles `-s`: changes to the directory of the log file, else to `fallback`, else to `/var/tmp`,
 /// whichever is the first that is writable.
-pub fn change_directory(log_file: Option<&Path>, fallback: Option<&str>) -> Result<(), String> {
+pub fn change_directory(
+    log_file: Option<&Path>,
+    fallback: Option<&str>,
+) -> Result<(), StartupError> {
     let fallback = fallback.and_then(file);
     let choices = [log_file.and_then(Path::parent), fallback.as_deref(), Some("/var/tmp".as_ref())];
     let enter = |dir: &Path| {
@@ -109,7 +132,7 @@ pub fn change_directory(log_file: Option<&Path>, fallback: Option<&str>) -> Resu
     };
     match choices.into_iter().flatten().any(enter) {
         true => Ok(()),
-        false => Err("could not change to the log file's directory or to /var/tmp".to_owned()),
+        false => Err(StartupError::WorkDir),
     }
 }
 
@@ -138,11 +161,10 @@ pub fn tell_systemd(word: &str) -> io::Result<()> {
 }
 
 /// Applies the nice increment from `-n`.
-pub fn set_nice(option: Option<&str>) -> Result<(), String> {
+pub fn set_nice(option: Option<&str>) -> Result<(), StartupError> {
     let Some(text) = option else { return Ok(()) };
-    let wrong = || format!("Invalid option for -n option (nice value), ignored: {text}");
-    let value: i32 = text.parse().map_err(|_| wrong())?;
-    rustix::process::nice(value).map(|_| ()).map_err(|errno| format!("could not set nice: {errno}"))
+    let value: i32 = text.parse().map_err(|_| StartupError::NiceValue(text.to_owned()))?;
+    rustix::process::nice(value).map(|_| ()).map_err(StartupError::Nice)
 }
 
 #[cfg(test)]
@@ -155,7 +177,7 @@ mod tests {
         let held = PidFile::write(&path).unwrap();
         let own = format!("{}\n", std::process::id());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), own);
-        let error = PidFile::write(&path).unwrap_err();
+        let error = PidFile::write(&path).unwrap_err().to_string();
         assert!(error.contains("is locked"), "{error}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), own, "the first's id stays");
         drop(held);
@@ -176,7 +198,7 @@ mod tests {
 
     #[test]
     fn an_invalid_nice_value_is_rejected() {
-        assert_eq!(set_nice(None), Ok(()));
-        assert!(set_nice(Some("much")).unwrap_err().contains("much"));
+        set_nice(None).unwrap();
+        assert!(set_nice(Some("much")).unwrap_err().to_string().contains("much"));
     }
 }

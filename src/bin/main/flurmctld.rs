@@ -33,8 +33,8 @@ enum StartError {
     #[error("SlurmctldDebug: unknown level {0:?}")]
     LogLevel(String),
     /// No working directory is usable.
-    #[error("{0}")]
-    WorkDir(String),
+    #[error(transparent)]
+    WorkDir(#[from] startup::StartupError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -131,7 +131,7 @@ fn main() -> ExitCode {
                 }
                 let options =
                     controller::Options { conf, host, own, bell: wake, dial: log_control, lua };
-                controller::run_as(env, options, Replicated, process, stop).await
+                Ok(controller::run_as(env, options, Replicated, process, stop).await?)
             })
         }
         Err(error) => startup::fail(PROGRAM, &error.to_string()),
@@ -168,8 +168,7 @@ fn prepare(args: &Args) -> Result<(Daemon, PathBuf, Option<String>), StartError>
     };
     if args.change_directory || args.systemd {
         let fallback = Some(conf.paths.state_save_location.as_str());
-        startup::change_directory(daemon.log.file.as_deref(), fallback)
-            .map_err(StartError::WorkDir)?;
+        startup::change_directory(daemon.log.file.as_deref(), fallback)?;
     }
     Ok((daemon, path, args.host.clone()))
 }

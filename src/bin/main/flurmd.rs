@@ -27,11 +27,11 @@ enum StartError {
     #[error("SlurmdDebug: unknown level {0:?}")]
     LogLevel(String),
     /// No working directory is usable.
-    #[error("{0}")]
-    WorkDir(String),
+    #[error(transparent)]
+    WorkDir(#[from] startup::StartupError),
     /// This node's configuration cannot be fetched, made or found.
-    #[error("{0}")]
-    OwnNode(String),
+    #[error(transparent)]
+    OwnNode(#[from] own_node::OwnNodeError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -169,7 +169,7 @@ fn main() -> ExitCode {
                     boots: prepared.boots && !process.is_reloaded(),
                     dynamic: prepared.dynamic,
                 };
-                node::run_as(env, options, process, stop).await
+                Ok(node::run_as(env, options, process, stop).await?)
             })
         }
         Err(error) => startup::fail(PROGRAM, &error.to_string()),
@@ -193,11 +193,10 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), StartError> {
         own_node::fetch_conf_if_needed(sources, args.authinfo.as_deref(), args.node.as_deref())?;
     let (path, dynamic) = match args.dynamic {
         false => (path, None),
-        true => own_node::make(&path, args.node.as_deref(), args.node_conf.as_deref())
-            .map_err(StartError::OwnNode)?,
+        true => own_node::make(&path, args.node.as_deref(), args.node_conf.as_deref())?,
     };
     let conf = conf_files::slurm_conf(&path).map_err(InvalidConf::from)?;
-    let node = own_node::find(&conf, args.node.as_deref()).map_err(StartError::OwnNode)?;
+    let node = own_node::find(&conf, args.node.as_deref())?;
     conf_files::select_log_format(&path, &conf);
     let mode = Mode::of(args.foreground, args.systemd);
     let daemon = Daemon {
@@ -224,8 +223,7 @@ fn prepare(args: &Args) -> Result<(Daemon, Prepared), StartError> {
     let mut work_dir = None;
     if args.change_directory || mode != Mode::Foreground {
         let spool = conf.paths.slurmd_spool_dir(node);
-        startup::change_directory(daemon.log.file.as_deref(), Some(&spool))
-            .map_err(StartError::WorkDir)?;
+        startup::change_directory(daemon.log.file.as_deref(), Some(&spool))?;
         work_dir = std::env::current_dir().ok();
     }
     Ok((

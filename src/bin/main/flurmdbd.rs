@@ -95,9 +95,9 @@ fn main() -> ExitCode {
     }
     let (reload, log) = (process.bell.clone().unwrap_or_default(), process.dial.clone());
     // Not `serve`: units that are ordered after this one must not wait for a database that is down.
-    process.run(move |env, stop| {
+    process.run(move |env, stop| async move {
         let options = daemon::Options { path, conf, own: startup::own(), reload, log };
-        daemon::run_as(env, options, executable, stop)
+        Ok(daemon::run_as(env, options, executable, stop).await?)
     })
 }
 

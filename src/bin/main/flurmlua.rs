@@ -12,13 +12,15 @@ fn main() -> ExitCode {
     let words: Vec<String> =
         words.map(|word| flurm_wire::text::from_bytes(word.as_encoded_bytes())).collect();
     let outcome = match &words[..] {
-        [option, file] if option == "--check" => {
-            lua::Engine::for_script(file).map(|engine| println!("{engine}")).map_err(String::from)
-        }
+        [option, file] if option == "--check" => lua::Engine::for_script(file)
+            .map(|engine| println!("{engine}"))
+            .map_err(|error| error.to_string()),
         [option, file] if option == "--job-submit" => {
-            lua::serve_job_submit(file).map_err(String::from)
+            lua::serve_job_submit(file).map_err(|error| error.to_string())
         }
-        [option] if option == "--site-factor" => lua::serve_site_factor().map_err(String::from),
+        [option] if option == "--site-factor" => {
+            lua::serve_site_factor().map_err(|error| error.to_string())
+        }
         [option] if option == "-h" || option == "--help" => {
             println!("{}", usage::help(usage::flurmlua()));
             Ok(())

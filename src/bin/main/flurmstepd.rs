@@ -36,17 +36,19 @@ enum StartError {
     #[error("SlurmdDebug: unknown level {0:?}")]
     LogLevel(String),
     /// This node's configuration cannot be loaded.
-    #[error("{0}")]
-    Setup(String),
+    #[error(transparent)]
+    Setup(flurm_base::BoxError),
     /// Reported by the PMIx server.
-    #[error("{0}")]
-    Pmix(String),
+    #[error(transparent)]
+    Pmix(flurm_base::BoxError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
     Var(#[from] VarError),
     #[error(transparent)]
     InvalidConf(#[from] InvalidConf),
+    #[error(transparent)]
+    OwnNode(#[from] own_node::OwnNodeError),
 }
 
 /// The parsed command line; see [`usage::flurmstepd`].
@@ -141,23 +143,20 @@ fn run(daemon: Daemon, setup: Option<Setup<Tokio>>, args: &Args) -> ExitCode {
         let running = async {
             let setup = match setup {
                 Some(setup) => setup,
-                None => {
-                    let conf = conf.map_err(|error| error.to_string())?;
-                    stepd::load(env, &conf, &startup::own()).await?
-                }
+                None => stepd::load(env, &conf?, &startup::own()).await?,
             };
             let mut step = std::pin::pin!(stepd::run(setup, &dir, &spool));
             if let Ok(ended) = tokio::time::timeout(START_MAX, &mut step).await {
-                return ended;
+                return Ok(ended?);
             }
             if let Err(error) = flurm_rt_tokio::forget_code() {
                 tracing::debug!("could not drop startup code pages: {error}");
             }
-            step.await
+            Ok(step.await?)
         };
         tokio::select! {
             ended = running => ended,
-            () = stop => Err("stopped by a signal before the job had ended".to_owned()),
+            () = stop => Err("stopped by a signal before the job had ended".into()),
         }
     })
 }
@@ -177,7 +176,7 @@ fn run_fork_server(args: &Args) -> Result<Option<Forked>, StartError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let setup = runtime
         .block_on(stepd::load(Tokio::new(), &conf, &startup::own()))
-        .map_err(StartError::Setup)?;
+        .map_err(|error| StartError::Setup(error.into()))?;
     setup.env().proc().look();
     // Joins the runtime's threads, which must be gone before forking.
     drop(runtime);
@@ -194,7 +193,7 @@ fn serve_pmix() -> Result<(), StartError> {
     let (orders, events) = (tokio::io::stdin(), tokio::io::stdout());
     runtime
         .block_on(pmix_server::serve::<TokioRuntime, OpenPmix>(orders, events))
-        .map_err(StartError::Pmix)
+        .map_err(|error| StartError::Pmix(error.into()))
 }
 
 /// Runs the SPANK plugins in a context without a step.
@@ -208,8 +207,8 @@ fn run_spank(args: &Args, context: &str) -> Result<ExitCode, StartError> {
         "slurmd" => {
             return Ok(daemon.run(move |env, stop| async move {
                 let answer = |line| println!("{line}");
-                spank_helper::run_slurmd_context(&env, (&conf, &path), answer, parent_ends(stop))
-                    .await
+                let stop = parent_ends(stop);
+                Ok(spank_helper::run_slurmd_context(&env, (&conf, &path), answer, stop).await?)
             }));
         }
         _ => return Err(StartError::SpankContext(context.to_owned())),
@@ -224,8 +223,8 @@ fn run_spank(args: &Args, context: &str) -> Result<ExitCode, StartError> {
     let job = [number("SLURM_JOB_ID")?, number("SLURM_JOB_UID")?, number("SLURM_JOB_GID")?];
     Ok(daemon.run(move |env, stop| async move {
         tokio::select! {
-            ended = spank_helper::run_job_script(&env, (&conf, &path), callback, job) => ended,
-            () = stop => Err("stopped by a signal".to_owned()),
+            ended = spank_helper::run_job_script(&env, (&conf, &path), callback, job) => Ok(ended?),
+            () = stop => Err("stopped by a signal".into()),
         }
     }))
 }
@@ -254,7 +253,7 @@ fn prepare(args: &Args) -> Result<Daemon, StartError> {
 
 fn daemon_of(args: &Args, path: &std::path::Path, conf: &Conf) -> Result<Daemon, StartError> {
     conf_files::select_log_format(path, conf);
-    let node = own_node::find(conf, args.node.as_deref()).map_err(StartError::Setup)?;
+    let node = own_node::find(conf, args.node.as_deref())?;
     let level = conf.text("SlurmdDebug");
     let verbosity = Verbosity::parse(level);
     let verbosity = verbosity.ok_or_else(|| StartError::LogLevel(level.to_owned()))?;

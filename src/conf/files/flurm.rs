@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::Span;
 use serde::{Deserialize, Serialize};
 
-use super::flurm_details::{self, FlurmDetails};
+use super::idle_gpu_policy::{self, IdleGpuPolicy};
 use crate::Conf;
 use crate::diagnostic::{Diagnostic, Place, Report};
 use crate::keys::table;
@@ -32,7 +32,7 @@ pub(crate) const ENERGY_COUNTERS: &str = "/sys/class/powercap";
 const BY_SUSPEND: &str = "SuspendProgram";
 
 /// FLURM's own settings.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FlurmConf {
     /// One for each `SlurmctldHost`, in their order, then the voters that only `Peer=` names.
     pub peers: Vec<Peer>,
@@ -62,13 +62,16 @@ pub struct FlurmConf {
     /// `ExplainInQueue`: squeue shows a detailed explanation after Slurm's pending reason.
     pub explain_in_queue: bool,
     /// `Dashboard`: the controllers serve the web dashboard.
-    #[serde(default)]
     pub dashboard: bool,
+    /// `DashboardURL`: the dashboard's address in sign-in links.
+    pub dashboard_url: Option<String>,
+    /// `DashboardProxySecretFile`: proves that a request comes from the site's proxy.
+    pub proxy_secret_file: Option<String>,
+    /// The `IdleGpuPolicy` lines, in order.
+    pub idle_gpu_policies: Vec<IdleGpuPolicy>,
     /// `LogFormat=json`: the daemons log JSON lines.
-    #[serde(default)]
     pub log_json: bool,
     /// `Metrics`: like `MetricsType`, which Slurm's commands before 25.11 reject.
-    #[serde(default)]
     pub metrics: bool,
     /// `FenceProgram`: makes sure that an unresponsive node runs nothing. See
     /// [`Self::fence_command`] and [`Self::power_down_fences`].
@@ -78,7 +81,6 @@ pub struct FlurmConf {
     /// `RequeueOnTimeout`: `SlurmdTimeout` alone counts as a fence, as in Slurm.
     pub requeue_on_timeout: bool,
     /// `TrustAccountingKey`: clients may sign with the key of `AccountingStoragePass`, as in Slurm.
-    #[serde(default)]
     pub trust_accounting_key: bool,
     /// `MaxDependencyWork`: dependency conditions that one log entry evaluates.
     pub dependency_work_max: u64,
@@ -111,25 +113,14 @@ pub struct Peer {
 impl FlurmConf {
     /// The settings when there is no flurm.conf.
     pub fn without_file(conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
-        Ok(Self::parse_with_details(None, "flurm.conf", conf)?.0)
+        resolve(&Source::default(), "flurm.conf", conf, Report::default())
     }
 
     /// Reads flurm.conf at `path`, for the cluster that `conf` describes.
     pub fn parse(load: Loader<'_>, path: &str, conf: &Conf) -> Result<Self, Vec<Diagnostic>> {
-        Ok(Self::parse_with_details(Some(load), path, conf)?.0)
-    }
-
-    /// Like [`Self::parse`], with the newer keys. `load` is `None` if the file does not exist.
-    pub fn parse_with_details(
-        load: Option<Loader<'_>>,
-        path: &str,
-        conf: &Conf,
-    ) -> Result<(Self, FlurmDetails), Vec<Diagnostic>> {
         let mut report = Report::default();
-        let read = |load| source::read(table::FLURM, load, path, &mut report);
-        let source = load.map(read).unwrap_or_default();
-        let details = flurm_details::resolve(&source, conf, &mut report);
-        Ok((resolve(&source, path, conf, report)?, details))
+        let source = source::read(table::FLURM, load, path, &mut report);
+        resolve(&source, path, conf, report)
     }
 
     /// Returns the command to run for a lost node, if there is one.
@@ -201,6 +192,9 @@ fn resolve(
         metrics: number("Metrics") == Some(1),
         log_json: number("LogFormat") == Some(1),
         dashboard: has_dashboard(source, conf, &whole_file, &mut report),
+        dashboard_url: dashboard_url(source, &mut report),
+        proxy_secret_file: proxy_secret_file(source, &mut report),
+        idle_gpu_policies: idle_gpu_policy::resolve(source, conf, &mut report),
         fence_program: fence_program(source, conf, &mut report),
         fence_timeout: span("FenceTimeout"),
         requeue_on_timeout: number("RequeueOnTimeout") == Some(1),
@@ -213,6 +207,32 @@ fn resolve(
         warnings: Vec::new(),
     };
     Ok(FlurmConf { warnings: report.into_result()?, ..flurm })
+}
+
+fn dashboard_url(source: &Source, report: &mut Report) -> Option<String> {
+    let rule = (&["http://", "https://"][..], "must begin with http:// or https://");
+    dashboard_setting(source, "DashboardURL", rule, report)
+}
+
+fn proxy_secret_file(source: &Source, report: &mut Report) -> Option<String> {
+    let rule = (&["/"][..], "must be an absolute path");
+    dashboard_setting(source, "DashboardProxySecretFile", rule, report)
+}
+
+/// Reads a key of the dashboard whose value must begin with one of `prefixes`.
+fn dashboard_setting(
+    source: &Source,
+    key: &'static str,
+    (prefixes, error): (&[&str], &'static str),
+    report: &mut Report,
+) -> Option<String> {
+    let written = source.last(key).filter(|written| !written.value.text.is_empty())?;
+    if !prefixes.iter().any(|prefix| written.value.text.starts_with(prefix)) {
+        report.error(&written.place, Some(key), error);
+    } else if source.number(table::FLURM, "Dashboard") != Some(1) {
+        report.warning(&written.place, key, "has no effect without Dashboard=yes");
+    }
+    Some(written.value.text.clone())
 }
 
 fn fence_program(source: &Source, conf: &Conf, report: &mut Report) -> Option<String> {

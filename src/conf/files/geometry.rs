@@ -20,7 +20,6 @@ pub type Axes = [u16; 3];
 
 /// The structure of a topology. Stored: append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Geometry {
     /// `topology/ring`: each ring's name, and its nodes in order.
     Rings(Vec<(String, Vec<String>)>),
@@ -30,7 +29,6 @@ pub enum Geometry {
 
 /// A three-dimensional torus. Stored: append fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Torus {
     /// Its name.
     pub name: String,
@@ -44,7 +42,6 @@ pub struct Torus {
 
 /// A box that recurs in a torus. Stored: append fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TorusPlacement {
     /// Its size.
     pub dims: Axes,

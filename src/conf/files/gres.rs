@@ -232,8 +232,8 @@ mod tests {
         let conf = parse("AutoDetect=nvml\nNodeName=n[2-3] AutoDetect=RSMI\n").unwrap();
         let found = ["n1", "n2"].map(|node| conf.detect_on(node));
         assert_eq!((found, conf.warnings.len()), ([Detect::Nvml, Detect::Rsmi], 0));
-        let other = parse("AutoDetect=oneapi\nName=gpu File=/dev/x0 Cores=0-3 Links=-1\n").unwrap();
-        assert!(other.warnings[0].to_string().contains("AutoDetect"), "{:?}", other.warnings);
+        assert!(parse("AutoDetect=oneapi\n").unwrap_err()[0].message.contains("is refused"));
+        let other = parse("Name=gpu File=/dev/x0 Cores=0-3 Links=-1\n").unwrap();
         assert_eq!(other.lines[0].cores.as_deref(), Some("0-3"));
         assert_eq!(parse("AutoDetect=off\n").unwrap().detect_on("n1"), Detect::Off);
     }

@@ -144,7 +144,7 @@ fn values_of(record: &Record, report: &mut Report) -> Values {
         Ok(value) => {
             values.insert(record.key, LocatedValue { value, place: record.place.clone() });
         }
-        Err(message) => report.error(&record.place, Some(record.key), message),
+        Err(error) => report.error(&record.place, Some(record.key), error.to_string()),
     }
     values
 }

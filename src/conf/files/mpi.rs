@@ -8,7 +8,6 @@ use crate::syntax::source::{self, Loader, Source};
 
 /// The settings of mpi.conf.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct MpiConf {
     /// `PMIxEnv`, as `NAME=value` entries.
     pub environment: Vec<String>,

@@ -32,7 +32,6 @@ pub const KEYS: &[Key] = &[
 
 /// What the controllers need of helpers.conf. Stored: append fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FeatureRules {
     /// Each changeable feature, and whether it has `Flags=rebootless`.
     pub changeable: BTreeMap<String, bool>,
@@ -44,7 +43,6 @@ pub struct FeatureRules {
 
 /// A feature and the program that reports and activates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FeatureHelper {
     /// The feature.
     pub feature: String,
@@ -56,7 +54,6 @@ pub struct FeatureHelper {
 
 /// The contents of helpers.conf.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HelpersConf {
     /// The rules for jobs.
     pub rules: FeatureRules,

@@ -15,7 +15,6 @@ const MEMBERS_MAX: usize = 1_000_000;
 
 /// How the layers of a resource are charged. Stored: append variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ResourceMode {
     /// `MODE_1`: one of the layers that have a node of the job.
     OneLayer = 1,
@@ -27,7 +26,6 @@ pub enum ResourceMode {
 
 /// A pool for some nodes. Stored: append fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ResourceLayer {
     /// Its nodes.
     pub nodes: BTreeSet<String>,
@@ -37,7 +35,6 @@ pub struct ResourceLayer {
 
 /// One hierarchical resource. Stored: append fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HierarchicalResource {
     /// The name by which jobs request it, like a license.
     pub name: String,
@@ -51,7 +48,6 @@ pub struct HierarchicalResource {
 
 /// The contents of resources.yaml.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ResourcesConf {
     /// In the file's order.
     pub resources: Vec<HierarchicalResource>,

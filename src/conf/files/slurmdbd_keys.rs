@@ -12,7 +12,7 @@ const fn key(name: &'static str, kind: Kind) -> Key {
 
 /// The keys of slurmdbd.conf.
 pub const SLURMDBD: &[Key] = &[
-    key("AllowNoDefAcct", Flag).default("no"),
+    key("AllowNoDefAcct", Flag).default("no").tuning(),
     key("AllResourcesAbsolute", Flag).default("no").since(V23_02),
     key("ArchiveDir", Text).default("/tmp").honoured(),
     key("ArchiveEvents", Flag).default("no").honoured(),
@@ -25,7 +25,13 @@ pub const SLURMDBD: &[Key] = &[
     key("ArchiveSuspend", Flag).default("no").honoured(),
     key("ArchiveTXN", Flag).default("no").honoured(),
     key("ArchiveUsage", Flag).default("no").honoured(),
-    key("AuthAltParameters", Text).partly(&["jwks", "jwt_key", "userclaimfield"]),
+    key("AuthAltParameters", Text).partly(&[
+        "audience",
+        "issuer",
+        "jwks",
+        "jwt_key",
+        "userclaimfield",
+    ]),
     key("AuthAltTypes", Text).honoured(),
     key("AuthInfo", Text).partly(&["socket", "ttl", "use_client_ids"]),
     key("AuthType", Text).default("auth/munge").honoured(),
@@ -35,7 +41,7 @@ pub const SLURMDBD: &[Key] = &[
     key("DbdBackupHost", Text).unnecessary("all instances are active"),
     key("DbdHost", Text).default("localhost").honoured(),
     key("DbdPort", U16).default("6819").honoured(),
-    key("DebugFlags", Text),
+    key("DebugFlags", Text).tuning(),
     key("DebugLevel", OneOf(words::LOG_LEVELS)).default("info").honoured(),
     key("DebugLevelSyslog", OneOf(words::LOG_LEVELS)).honoured(),
     key("DefaultQOS", Text).honoured(),
@@ -45,7 +51,7 @@ pub const SLURMDBD: &[Key] = &[
     key("HashPlugin", Text).default("hash/k12").since(V24_05).honoured(),
     key("JobPurge", U16).renamed("PurgeJobAfter").honoured(),
     key("LogFile", Text).honoured(),
-    key("LogTimeFormat", LooseFlags(words::LOG_TIME_FORMATS)).default("iso8601_ms"),
+    key("LogTimeFormat", LooseFlags(words::LOG_TIME_FORMATS)).default("iso8601_ms").tuning(),
     key("MaxPurgeLimit", U32)
         .default("50000")
         .since(V25_05)
@@ -89,7 +95,7 @@ pub const SLURMDBD: &[Key] = &[
     key("StoragePort", U16).default("5432").honoured(),
     key("StorageType", Text).honoured(),
     key("StorageUser", Text).honoured(),
-    key("TCPTimeout", U16).default("2"),
+    key("TCPTimeout", U16).default("2").tuning(),
     key("TLSParameters", Text).since(V24_05),
     key("TLSType", Text).default("tls/none").since(V24_05).refused("TLS is not supported"),
     key("TrackSlurmctldDown", Flag).default("no"),

@@ -9,7 +9,7 @@ fn parse(text: &str) -> Result<DbdConf, String> {
 }
 
 fn storage_error(text: &str) -> String {
-    parse(text).unwrap().storage().err().expect(text).to_string()
+    parse(text).map_or_else(|error| error, |conf| conf.storage().err().expect(text).to_string())
 }
 
 #[test]
@@ -47,9 +47,10 @@ fn purge_ages_have_a_unit_and_may_archive() {
 
 #[test]
 fn ineffective_keys_are_reported() {
-    let conf = parse("TrackSlurmctldDown=yes\nArchiveSteps=yes").unwrap();
+    let conf = parse("ArchiveSteps=yes").unwrap();
     let keys: Vec<_> = conf.warnings.iter().filter_map(|warning| warning.key.as_deref()).collect();
-    assert_eq!(keys, ["TrackSlurmctldDown", "ArchiveSteps"]);
+    assert_eq!(keys, ["ArchiveSteps"]);
+    assert!(parse("TrackSlurmctldDown=yes").unwrap_err().contains("is refused"));
     assert!(parse("ArchiveScript=/bin/keep").unwrap_err().contains("is refused"));
     assert!(parse("PrivateData=jbos").unwrap_err().contains("`jbos` is not one of"));
     assert!(parse("PurgeJobsAfter=1").unwrap_err().contains("did you mean PurgeJobAfter?"));
@@ -101,8 +102,9 @@ fn invalid_tls_options_are_refused() {
         ("sslmode=require,sslrootcert=system", "needs sslmode=verify-full"),
         ("sslrootcert=root.crt", "absolute path"),
         ("sslkey=/k", "set together"),
-        ("sslcrl=/crl", "`sslcrl` is not supported"),
-        ("sslpassword=hunter2", "`sslpassword` is not supported"),
+        ("sslcrl=/crl", "`sslcrl` is refused"),
+        ("channel_binding=require", "`channel_binding` is refused"),
+        ("sslpassword=hunter2", "`sslpassword` is refused"),
     ] {
         let error = storage_error(&with_options(options));
         assert!(error.contains(cause) && !error.contains("hunter2"), "{error}");
@@ -116,7 +118,6 @@ fn tls_options_that_do_not_protect_cause_a_warning() {
         ("sslmode=disable,sslcert=/c,sslkey=/k", "no effect with sslmode=disable"),
         ("sslmode=require\nStorageHost=/run/postgresql", "Unix socket"),
         ("sslmode=require\nStorageType=sqlite", "without PostgreSQL"),
-        ("channel_binding=require", "channel_binding"),
     ] {
         let warnings = parse(&with_options(options)).unwrap().warnings;
         assert!(warnings.iter().any(|warning| warning.message.contains(cause)), "{warnings:?}");

@@ -60,10 +60,8 @@ fn what_is_not_enforced_is_reported() {
             "`other` is not enforced for node m: no topology has this name",
         ]
     );
-    let ring = "- topology: r\n  ring:\n    rings: [{ring: a, nodes: n1}]\n  colour: red";
-    let found = warnings(ring, "");
-    assert!(found[0].starts_with("is ignored"), "{found:?}");
-    assert_eq!(found[1..], ["r does not connect n[2-4]: no job can span them"]);
+    let ring = "- topology: r\n  ring:\n    rings: [{ring: a, nodes: n1}]";
+    assert_eq!(warnings(ring, ""), ["r does not connect n[2-4]: no job can span them"]);
 }
 
 #[test]
@@ -73,6 +71,7 @@ fn errors_have_a_line() {
         ("topology: t", "t.yaml:1:1: error: topology: expected a list"),
         ("- topology: t\n  flat: [", "t.yaml:"),
         ("- topology: t", "t.yaml:1:3: error: topology: needs exactly one"),
+        ("- topology: t\n  flat: true\n  colour: red", "t.yaml:3:3: error: colour: is not a known"),
         ("- flat: true", "t.yaml:1:3: error: topology: must be set"),
         ("- topology: t\n  flat: maybe", "t.yaml:2:9: error: flat: expected true or false"),
         ("- topology: t\n  tree:\n    switches:", "t.yaml:3:5: error: switches: must list"),

@@ -1,19 +1,20 @@
 //! The support status of a key, or of each option of a key that takes a list.
 
 use crate::keys::key::{self, Key, Kind, Status};
-use crate::keys::unnecessary;
+use crate::keys::{tuning, unnecessary};
 use crate::syntax::value;
 
 /// The support status of a setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Effect {
     /// It works as Slurm's manual describes.
     Honoured,
     /// Nothing is lost without it, for this reason.
     Unnecessary(&'static str),
-    /// It is accepted, but what it asks for does not happen.
+    /// It is accepted without effect, because it merely tunes or logs.
     NotEnforced,
+    /// It is an error, because it would have no effect.
+    Refused,
 }
 
 /// Returns the effects of setting `key` of `table` to `text`: one for the key, or one for each
@@ -28,7 +29,8 @@ pub(crate) fn effects(
         Status::Honoured | Status::ByClients => Effect::Honoured,
         Status::Given(reason) | Status::Defunct(reason) => Effect::Unnecessary(reason),
         _ if is_default(key, text) => Effect::Honoured,
-        Status::Accepted | Status::Refused(_) => Effect::NotEnforced,
+        Status::Tuning => Effect::NotEnforced,
+        Status::Refused(_) => Effect::Refused,
         Status::Partly(honoured) => {
             let options = text.split([',', ';']).map(str::trim).filter(|part| !part.is_empty());
             let of = |option| (Some(name(option).to_owned()), of_option(key, honoured, option));
@@ -57,7 +59,13 @@ fn of_option(key: &Key, honoured: &[&str], option: &str) -> Effect {
         return Effect::Honoured;
     }
     let group = unnecessary::of(key.name).find(|group| group.words.iter().any(is_named));
-    group.map_or(Effect::NotEnforced, |group| Effect::Unnecessary(group.reason))
+    match group {
+        Some(group) => Effect::Unnecessary(group.reason),
+        None if tuning::of(key.name).is_none_or(|words| words.iter().any(is_named)) => {
+            Effect::NotEnforced
+        }
+        None => Effect::Refused,
+    }
 }
 
 /// Returns whether a value equals the key's default. For a key without one, `…/none` and the empty

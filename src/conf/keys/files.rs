@@ -6,7 +6,6 @@ use crate::keys::table;
 
 /// A file and its keys.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct KeyFile {
     /// The name of the file.
     pub name: &'static str,

@@ -44,19 +44,22 @@ pub const U64: Kind = Kind::Number(u64::MAX);
 pub enum Status {
     /// It has the effect Slurm's manual describes.
     Honoured,
-    /// Only these options have their documented effect; others are unnecessary or not enforced.
+    /// Only these options have their documented effect; others are unnecessary, merely tune, or are refused.
     Partly(&'static [&'static str]),
     /// Implemented by Slurm's client commands.
     ByClients,
     /// Not applicable to FLURM, for this reason.
     Given(&'static str),
-    /// Validated and displayed, but not implemented. A non-default value causes a warning.
-    Accepted,
-    /// A non-default value is an error, because ignoring it would be harmful.
+    /// Not implemented, but it merely tunes or logs. A non-default value causes a warning.
+    Tuning,
+    /// A non-default value is an error, for this reason.
     Refused(&'static str),
     /// Obsolete in Slurm itself.
     Defunct(&'static str),
 }
+
+/// The reason for refusing a key that declares no other status.
+pub const UNSUPPORTED: &str = "FLURM does not enforce it; remove the setting";
 
 /// A configuration key.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -78,15 +81,15 @@ pub struct Key {
 }
 
 impl Key {
-    /// Declares a key for all releases, with [`Status::Accepted`] and no default.
+    /// Declares a key for all releases, which is refused and has no default.
     pub const fn new(name: &'static str, kind: Kind) -> Self {
         Self {
             name,
             kind,
             default: "",
-            status: Status::Accepted,
-            since: Release::FIRST,
-            until: Release::LAST,
+            status: Status::Refused(UNSUPPORTED),
+            since: Release::OLDEST,
+            until: Release::NEWEST,
             renamed: None,
         }
     }
@@ -112,6 +115,12 @@ impl Key {
     /// Sets [`Status::Given`].
     pub const fn unnecessary(mut self, reason: &'static str) -> Self {
         self.status = Status::Given(reason);
+        self
+    }
+
+    /// Sets [`Status::Tuning`].
+    pub const fn tuning(mut self) -> Self {
+        self.status = Status::Tuning;
         self
     }
 

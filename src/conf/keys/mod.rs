@@ -7,5 +7,6 @@ mod supported;
 pub mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tuning;
 mod unnecessary;
 pub mod words;

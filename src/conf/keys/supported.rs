@@ -85,8 +85,15 @@ pub(super) const PREEMPT_PARAMETERS: &[&str] = &[
 ];
 
 /// Supported `AuthAltParameters`, all for auth/jwt.
-pub(super) const JWT_OPTIONS: &[&str] =
-    &["disable_token_creation", "jwks", "jwt_key", "max_token_lifespan", "userclaimfield"];
+pub(super) const JWT_OPTIONS: &[&str] = &[
+    "audience",
+    "disable_token_creation",
+    "issuer",
+    "jwks",
+    "jwt_key",
+    "max_token_lifespan",
+    "userclaimfield",
+];
 
 /// Supported `PriorityFlags`.
 pub(super) const PRIORITY_FLAGS_HONOURED: &[&str] = &[

@@ -42,18 +42,25 @@ fn effect(key: &Key) -> String {
                     group.words.iter().map(|word| format!("`{word}`")).collect();
                 write!(text, "; unnecessary for {} ({})", list.join(" "), group.reason).unwrap();
             }
-            text + "; else not enforced"
+            let Some(tuning) = super::tuning::of(key.name) else {
+                return text + "; else not enforced";
+            };
+            if !tuning.is_empty() {
+                write!(text, "; not enforced for `{}`", tuning.join("` `")).unwrap();
+            }
+            text.trim_start_matches("**honoured** for ; ").to_owned() + "; else refused"
         }
         Status::ByClients => "**honoured** by Slurm's commands".to_owned(),
         Status::Given(reason) => format!("unnecessary: {reason}"),
-        Status::Accepted => "not enforced".to_owned(),
+        Status::Tuning => "not enforced".to_owned(),
+        Status::Refused(super::key::UNSUPPORTED) => "refused unless default".to_owned(),
         Status::Refused(reason) => format!("refused unless default: {reason}"),
         Status::Defunct(reason) => format!("unnecessary: {reason}"),
     }
 }
 
 fn releases(key: &Key) -> String {
-    match (key.since > Release::FIRST, key.until < Release::LAST) {
+    match (key.since > Release::OLDEST, key.until < Release::NEWEST) {
         (true, _) => format!("from {}", key.since),
         (_, true) => format!("to {}", key.until),
         _ => String::new(),
@@ -115,9 +122,9 @@ fn unsupported() -> String {
     );
     for (place, keys) in SECTIONS {
         let mut columns: [Vec<String>; 3] = Default::default();
-        for key in keys.iter().filter(|key| key.renamed.is_none() && key.until == Release::LAST) {
+        for key in keys.iter().filter(|key| key.renamed.is_none() && key.until == Release::NEWEST) {
             let column = match key.status {
-                Status::Accepted => 0,
+                Status::Tuning => 0,
                 Status::Partly(_) => 1,
                 Status::Refused(_) => 2,
                 Status::Honoured | Status::ByClients | Status::Given(_) | Status::Defunct(_) => {

@@ -1,5 +1,4 @@
-//! Options that tune or work around a part of Slurm that FLURM does not have. An option that is
-//! neither here nor in its key's [`crate::key::Status::Partly`] list is not enforced.
+//! Options that tune or work around a part of Slurm that FLURM does not have.
 
 /// Options of one key that are unnecessary for the same reason.
 pub(crate) struct Group {
@@ -18,6 +17,9 @@ const CONNECTION_MANAGER: &[&str] = &[
     "conmgr_use_poll",
     "conmgr_wait_write_delay",
     "conmgr_write_timeout",
+    "threadpool",
+    "threadpool_preallocate",
+    "threadpool_preserve",
 ];
 
 const GROUPS: &[Group] = &[
@@ -31,6 +33,8 @@ const GROUPS: &[Group] = &[
         reason: "host names are looked up again after a minute or a failure, and addresses never",
         words: &["getnameinfo_cache_timeout", "NoAddrCache"],
     },
+    Group { key: "JobAcctGatherParams", reason: "it is the default", words: &["NoOverMemoryKill"] },
+    Group { key: "LaunchParameters", reason: "it is the default", words: &["send_gids"] },
     Group { key: "Flags", reason: "no GRES needs a plugin", words: &["CountOnly"] },
     Group {
         key: "JobAcctGatherFrequency",
@@ -61,11 +65,13 @@ const GROUPS: &[Group] = &[
             "bf_max_time",
             "bf_yield_interval",
             "bf_yield_rpc_cnt",
+            "bf_yield_rpc_count",
             "bf_yield_sleep",
             "build_queue_timeout",
             "defer",
             "defer_batch",
             "max_rpc_cnt",
+            "max_rpc_count",
             "max_sched_time",
             "sched_max_job_start",
             "sched_min_interval",
@@ -85,14 +91,18 @@ const GROUPS: &[Group] = &[
     Group {
         key: "SchedulerParameters",
         reason: "it is the default",
-        words: &["assoc_limit_continue", "enable_hetjob_steps"],
+        words: &["assoc_limit_continue", "disable_user_top", "enable_hetjob_steps"],
     },
     Group {
         key: "SchedulerParameters",
         reason: "Slurm's commands have ignored it since 20.11: a size without a unit is in MiB",
         words: &["default_gbytes"],
     },
-    Group { key: "SlurmctldParameters", reason: "it is the default", words: &["cloud_reg_addrs"] },
+    Group {
+        key: "SlurmctldParameters",
+        reason: "it is the default",
+        words: &["cloud_reg_addrs", "max_dbd_msg_action=discard"],
+    },
     Group { key: "SlurmctldParameters", reason: NO_CONNECTION_MANAGER, words: CONNECTION_MANAGER },
     Group {
         key: "SlurmctldParameters",

@@ -10,7 +10,7 @@ use crate::keys::words;
 use crate::{Limit, Memory, NodeConf, Parameters, PartitionConf};
 
 /// The contents of slurm.conf, with Slurm's defaults applied.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conf {
     /// `ClusterName`, in lower case.
     pub cluster_name: String,
@@ -102,6 +102,8 @@ pub struct Conf {
     pub settings: BTreeMap<String, Setting>,
     /// The files that were read, slurm.conf first.
     pub files: Vec<String>,
+    /// The seconds of `SuspendTime`, for each node that has its own.
+    pub suspend_times: BTreeMap<String, Limit>,
     /// Slurm's configuration hash.
     pub hash: u32,
     /// Warnings from parsing.

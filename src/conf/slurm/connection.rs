@@ -70,7 +70,7 @@ mod tests {
         let load = |path: &str| match path {
             "slurm.conf" => Ok(format!("ClusterName=lab\n{text}\nInclude hosts.conf\n")),
             "hosts.conf" => Ok("slurmctldhost=c1(10.0.0.1)\nNodeName=n[2-1\n".to_owned()),
-            _ => Err("no such file".to_owned()),
+            _ => Err(std::io::Error::other("no such file")),
         };
         parse_connection(&load, "slurm.conf")
     }

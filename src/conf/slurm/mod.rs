@@ -2,7 +2,6 @@
 
 pub(crate) mod conf;
 pub(crate) mod connection;
-pub(crate) mod details;
 pub(crate) mod frequency;
 pub(crate) mod node;
 pub(crate) mod node_lines;

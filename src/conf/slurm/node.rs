@@ -69,11 +69,6 @@ impl NodeConf {
         let kept = u32::from(self.core_spec_count) * per_core.max(1);
         self.cpus.saturating_sub(u16::try_from(kept).unwrap_or(u16::MAX))
     }
-
-    /// Memory that jobs may use in MiB.
-    pub fn memory_effective_mib(&self) -> u64 {
-        self.real_memory_mib.saturating_sub(self.mem_spec_limit_mib)
-    }
 }
 
 /// The initial state of a node.

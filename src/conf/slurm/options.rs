@@ -15,8 +15,9 @@ const TTL_MAX_S: u64 = 3_600;
 const REQUEST_BYTES_MAX: u64 = 64 << 20;
 
 /// Options that take a whole number, by key.
-const NUMBERS: [(&str, &[&str]); 3] = [
+const NUMBERS: [(&str, &[&str]); 4] = [
     ("AuthAltParameters", &["max_token_lifespan"]),
+    ("SlurmctldParameters", &["max_powered_nodes"]),
     ("PreemptParameters", &["min_exempt_priority", "reorder_count"]),
     (
         "SchedulerParameters",
@@ -49,11 +50,13 @@ pub(super) fn problems(
     for (key, names) in NUMBERS {
         let given = options(key);
         for name in names.iter().filter(|name| given.has(name) && given.number(name).is_none()) {
-            let text = match given.leading_number(name).filter(|_| *name == "max_switch_wait") {
-                Some(seconds) => format!("`{name}` is read as {seconds} seconds, as in Slurm"),
-                None => format!("`{name}` is not enforced: expected a whole number"),
-            };
-            found.push((Severity::Warning, key, text));
+            found.push(match given.leading_number(name).filter(|_| *name == "max_switch_wait") {
+                Some(seconds) => {
+                    let text = format!("`{name}` is read as {seconds} seconds, as in Slurm");
+                    (Severity::Warning, key, text)
+                }
+                None => (Severity::Error, key, format!("`{name}` takes a whole number")),
+            });
         }
     }
     for name in ["max_script_size", "max_submit_line_size"] {
@@ -73,7 +76,7 @@ pub(super) fn problems(
                 found.push((Severity::Warning, "SlurmctldParameters", text));
             }
         }
-        Err(text) => found.push((Severity::Error, "SlurmctldParameters", text)),
+        Err(error) => found.push((Severity::Error, "SlurmctldParameters", error.to_string())),
     }
     match Recovery::parse(&controller) {
         Ok(Some(_)) => {}
@@ -89,14 +92,6 @@ pub(super) fn problems(
     let info = options("AuthInfo");
     if info.value("ttl").is_some() && info.number("ttl").is_none_or(|ttl| ttl > TTL_MAX_S) {
         error("AuthInfo", format!("`ttl` must be a number of seconds up to {TTL_MAX_S}"));
-    }
-    for name in ["use_jwt_client_ids", "use_jwt_client_ids_only"] {
-        // Slurm reads them from `AuthAltParameters`. In `AuthInfo` they are a misplaced policy.
-        for key in ["AuthAltParameters", "AuthInfo"] {
-            if options(key).has(name) {
-                error(key, format!("`{name}` is not supported"));
-            }
-        }
     }
     for item in fields::list(&settings["PriorityWeightTRES"].text) {
         let weight = item.split_once('=').map(|(_, weight)| weight.trim());

@@ -123,16 +123,6 @@ impl PartitionState {
         }
     }
 
-    /// Whether new jobs are accepted.
-    pub const fn takes_jobs(self) -> bool {
-        matches!(self, Self::Up | Self::Down)
-    }
-
-    /// Whether jobs are started.
-    pub const fn starts_jobs(self) -> bool {
-        matches!(self, Self::Up | Self::Drain)
-    }
-
     /// Parses a state as Slurm does: case-insensitively, by prefix.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.to_ascii_uppercase();
@@ -239,7 +229,6 @@ mod tests {
         ];
         for (text, takes, starts) in rows {
             let state = PartitionState::parse(text).unwrap();
-            assert_eq!((state.takes_jobs(), state.starts_jobs()), (takes, starts), "{text}");
             assert_eq!(state.wire(), u16::from(takes) + 2 * u16::from(starts));
         }
         assert_eq!(PartitionState::parse("sideways"), None);

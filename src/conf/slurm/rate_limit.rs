@@ -9,7 +9,6 @@ pub(super) const OPTIONS: [&str; 5] =
 
 /// The token bucket of each user. All numbers but [`Self::log_interval_s`] are positive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct RateLimit {
     /// `rl_bucket_size`: the largest burst of requests.
     pub bucket_size: u32,
@@ -23,12 +22,21 @@ pub struct RateLimit {
     pub log_interval_s: Option<u32>,
 }
 
+/// An option with an invalid value.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RateLimitError {
+    #[error("{0}: `{1}` is not a whole number from 1 to {max}", max = u32::MAX)]
+    NotPositive(&'static str, String),
+    #[error("rl_log_freq: `{0}` is neither a number of seconds nor -1")]
+    LogInterval(String),
+}
+
 impl RateLimit {
     /// Reads `SlurmctldParameters`, with the defaults of slurm.conf(5); `None` without `rl_enable`.
     ///
     /// # Errors
     /// Names the first option whose value is invalid.
-    pub fn parse(parameters: &Parameters) -> Result<Option<Self>, String> {
+    pub fn parse(parameters: &Parameters) -> Result<Option<Self>, RateLimitError> {
         if !parameters.has("rl_enable") {
             return Ok(None);
         }
@@ -37,15 +45,13 @@ impl RateLimit {
             let Some(text) = given(name) else { return Ok(default) };
             let number = value::number(text, u64::from(u32::MAX)).ok();
             let number = number.and_then(|number| u32::try_from(number).ok());
-            number.filter(|number| *number > 0).ok_or_else(|| {
-                format!("{name}: `{text}` is not a whole number from 1 to {}", u32::MAX)
-            })
+            number
+                .filter(|number| *number > 0)
+                .ok_or_else(|| RateLimitError::NotPositive(name, text.to_owned()))
         };
         let log_interval_s = match given("rl_log_freq").unwrap_or("0") {
             "-1" => None,
-            text => Some(text.parse().map_err(|_| {
-                format!("rl_log_freq: `{text}` is neither a number of seconds nor -1")
-            })?),
+            text => Some(text.parse().map_err(|_| RateLimitError::LogInterval(text.to_owned()))?),
         };
         Ok(Some(Self {
             bucket_size: positive("rl_bucket_size", 30)?,
@@ -61,7 +67,7 @@ impl RateLimit {
 mod tests {
     use super::*;
 
-    fn parse(text: &str) -> Result<Option<RateLimit>, String> {
+    fn parse(text: &str) -> Result<Option<RateLimit>, RateLimitError> {
         RateLimit::parse(&Parameters(text.to_owned()))
     }
 
@@ -84,7 +90,7 @@ mod tests {
     fn an_invalid_value_is_named() {
         for name in OPTIONS {
             for bad in ["-2", "many", "4294967296"] {
-                let error = parse(&format!("rl_enable,{name}={bad}")).unwrap_err();
+                let error = parse(&format!("rl_enable,{name}={bad}")).unwrap_err().to_string();
                 assert!(error.starts_with(&format!("{name}: `{bad}` is ")), "{error}");
             }
             assert_eq!(parse(&format!("rl_enable,{name}=0")).is_ok(), name == "rl_log_freq");

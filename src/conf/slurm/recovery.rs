@@ -13,7 +13,6 @@ const LEASE_S: RangeInclusive<u16> = 5..=600;
 
 /// How an expedited job recovers from the failure of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Recovery {
     /// `job_lease`, in seconds; 0 disables leases.
     pub lease_s: u16,
@@ -29,7 +28,6 @@ pub struct Recovery {
     "{name}: `{text}` is neither 0 nor a whole number from {} to {}",
     .range.start(), .range.end()
 )]
-#[non_exhaustive]
 pub struct RecoveryError {
     name: &'static str,
     text: String,

@@ -22,14 +22,6 @@ use crate::{Limit, Memory, Parameters, Sharing};
 /// Parses slurm.conf at `root` and its includes. Returns all diagnostics if any is an error;
 /// otherwise warnings are in [`Conf::warnings`].
 pub fn parse(load: Loader<'_>, root: &str) -> Result<Conf, Vec<Diagnostic>> {
-    parse_with_details(load, root).map(|(conf, _)| conf)
-}
-
-/// Like [`parse`], with the settings that [`Conf`] has no field for.
-pub fn parse_with_details(
-    load: Loader<'_>,
-    root: &str,
-) -> Result<(Conf, crate::ConfDetails), Vec<Diagnostic>> {
     let mut report = Report::default();
     let source = source::read(table::GLOBAL, load, root, &mut report);
     let mut resolver = Resolver { settings: settings(&source), source: &source, root, report };
@@ -42,7 +34,7 @@ pub fn parse_with_details(
     resolver.check_linear_sharing(&conf);
     let suspend_times = node_lines::suspend_times(&source.records, &mut resolver.report);
     let warnings = resolver.report.into_result()?;
-    Ok((Conf { warnings, ..conf }, crate::ConfDetails { suspend_times }))
+    Ok(Conf { suspend_times, warnings, ..conf })
 }
 
 /// Returns the value or default of every top-level key.
@@ -331,13 +323,14 @@ impl Resolver<'_> {
 
     /// Validates the plugins for which a default would be wrong. As in Slurm, the type prefix is optional.
     fn check_plugin_names(&mut self) {
-        let kinds: [(&str, &[&str]); 6] = [
+        let kinds: [(&str, &[&str]); 7] = [
             ("AuthType", &["auth/munge", "auth/slurm", "auth/none"]),
             ("AuthAltTypes", &["auth/jwt", "auth/munge", "auth/slurm"]),
             ("CredType", &["cred/munge", "auth/slurm", "cred/none"]),
             ("HashPlugin", &["hash/k12", "hash/sha3"]),
             ("PreemptType", &["preempt/partition_prio", "preempt/qos"]),
             ("PriorityType", &["priority/basic", "priority/multifactor"]),
+            ("ProctrackType", &["proctrack/cgroup", "proctrack/linuxproc", "proctrack/pgid"]),
         ];
         for (key, known) in kinds {
             for name in fields::list(self.text(key)) {
@@ -411,6 +404,7 @@ impl Resolver<'_> {
             settings: std::mem::take(&mut self.settings),
             files: self.source.files.clone(),
             hash: self.source.hash,
+            suspend_times: BTreeMap::new(),
             warnings: Vec::new(),
         }
     }

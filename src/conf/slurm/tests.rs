@@ -14,7 +14,7 @@ use crate::{Conf, Limit, Memory, NodeConf, NodeState, PartitionConf, PartitionSt
 fn conf() -> Conf {
     let load = |path: &str| match path {
         "/etc/slurm/slurm.conf" => Ok(include_str!("../cases/slurm_22_05.conf").to_owned()),
-        _ => Err("no such file".to_owned()),
+        _ => Err(std::io::Error::other("no such file")),
     };
     parse(&load, "/etc/slurm/slurm.conf").unwrap()
 }
@@ -207,8 +207,12 @@ fn settings_are_as_slurm_sees_them() {
 }
 
 /// Lines that only one of Slurm and FLURM accepts.
-const KNOWN_DIFFERENCES: &[(&str, &str)] =
-    &[("Include nothere.conf", "Slurm waits a minute for the file to appear, and then refuses")];
+const KNOWN_DIFFERENCES: &[(&str, &str)] = &[
+    ("Include nothere.conf", "Slurm waits a minute for the file to appear, and then refuses"),
+    ("ReconfigFlags=x", "Slurm ignores a misspelled flag"),
+    ("HealthCheckNodeState=SLEEPY", "Slurm ignores a misspelled flag"),
+    ("PartitionName=p SelectTypeParameters=CR_Socket", "FLURM would not enforce it"),
+];
 
 #[test]
 fn files_are_accepted_and_refused_as_slurm_does() {
@@ -220,7 +224,7 @@ fn files_are_accepted_and_refused_as_slurm_does() {
         let text = format!("ClusterName=c\nSlurmctldHost=localhost\n{text}\n");
         let load = |path: &str| match path {
             "slurm.conf" => Ok(text.clone()),
-            _ => Err("no such file".to_owned()),
+            _ => Err(std::io::Error::other("no such file")),
         };
         let result = parse(&load, "slurm.conf");
         let same = result.is_ok() == (verdict == "accept");

@@ -1,6 +1,8 @@
 //! The encoding of configuration files. Like Slurm's, they are bytes: comments and values need not
 //! be UTF-8.
 
+use std::io;
+
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Converts a file's bytes to the text that a [`crate::Loader`] returns. Invalid UTF-8 is escaped
@@ -8,10 +10,10 @@ const BYTE_ORDER_MARK: char = '\u{feff}';
 ///
 /// # Errors
 /// The file is UTF-16, of which no line could be read.
-pub fn decode(bytes: &[u8]) -> Result<String, String> {
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
     match bytes {
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=0x7f, 0, 1..=0x7f, 0, ..] => {
-            Err("the file is UTF-16; save it as UTF-8".to_owned())
+            Err(io::Error::new(io::ErrorKind::InvalidData, "the file is UTF-16; save it as UTF-8"))
         }
         _ => Ok(flurm_base::text::from_bytes(bytes)),
     }

@@ -2,12 +2,14 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::io;
 
 use crate::Release;
 use crate::audit::Verdict;
 use crate::diagnostic::{Place, Report};
 use crate::keys::effect::{Effect, effects, is_default};
 use crate::keys::key::{self, Key, Kind, Status};
+use crate::keys::tuning;
 use crate::syntax::encoding;
 use crate::syntax::lines::{self, Content, RawPair, Token};
 use crate::syntax::value::{self, Value};
@@ -21,8 +23,8 @@ pub const FILES_MAX: usize = 1024;
 /// Maximum number of distinct keys and options whose effect is kept.
 pub(crate) const VERDICTS_MAX: usize = 1000;
 
-/// Returns the contents of the file at a path, or an error message.
-pub type Loader<'a> = &'a dyn Fn(&str) -> Result<String, String>;
+/// Returns the contents of the file at a path.
+pub type Loader<'a> = &'a dyn Fn(&str) -> io::Result<String>;
 
 /// A value and its source location.
 #[derive(Clone, Debug)]
@@ -249,13 +251,21 @@ impl Reader<'_> {
             Ok(value) => {
                 for word in &value.skipped {
                     let text = format!("`{word}` is not known and has no effect");
-                    self.report.warning(&place, key.name, text);
+                    let words = tuning::of(key.name);
+                    match words.is_none_or(|it| it.iter().any(|it| it.eq_ignore_ascii_case(word))) {
+                        true => self.report.warning(&place, key.name, text),
+                        false => self.report.error(
+                            &place,
+                            Some(key.name),
+                            text + "; remove or correct it",
+                        ),
+                    }
                 }
                 self.check_status(table, key, &value.text, &place);
                 Some(LocatedValue { value, place })
             }
-            Err(message) => {
-                self.report.error(&place, Some(key.name), message);
+            Err(error) => {
+                self.report.error(&place, Some(key.name), error.to_string());
                 None
             }
         }
@@ -263,21 +273,30 @@ impl Reader<'_> {
 
     /// Records the effect of a value, and reports one that is refused, obsolete or not enforced.
     fn check_status(&mut self, table: &'static [Key], key: &Key, shown: &str, place: &Place) {
-        match key.status {
+        let current = key.renamed.and_then(|name| key::find(table, name)).unwrap_or(key);
+        match current.status {
             Status::Refused(reason) if !is_default(key, shown) => {
-                let text = format!("`{}` is refused: {reason}", shorten(shown));
+                // The value of an unsupported key may be a secret.
+                let text = match reason == key::UNSUPPORTED {
+                    true => format!("is refused: {reason}"),
+                    false => format!("`{}` is refused: {reason}", shorten(shown)),
+                };
                 return self.report.error(place, Some(key.name), text);
             }
             Status::Defunct(reason) => {
                 self.report.warning(place, key.name, format!("is ignored: {reason}"));
             }
-            _ if key.until < Release::LAST => {
+            _ if key.until < Release::NEWEST => {
                 let text = format!("was removed from Slurm after release {}", key.until);
                 self.report.warning(place, key.name, text);
             }
             _ => {}
         }
         for (option, effect) in effects(table, key, shown) {
+            if let (Some(option), Effect::Refused) = (&option, effect) {
+                self.report.error(place, Some(key.name), refusal(current, option));
+                continue;
+            }
             let verdicts = &mut self.source.verdicts;
             let is_same =
                 |one: &Verdict| one.effect == effect && one.key == key.name && one.option == option;
@@ -311,6 +330,20 @@ impl Reader<'_> {
         };
         self.report.error(&place(path, key), Some(&shorten(&key.text)), text);
     }
+}
+
+/// Says why an option is refused, and what to do.
+fn refusal(key: &Key, option: &str) -> String {
+    let supported = if let Status::Partly(words) = key.status { words } else { &[] };
+    // The prefix of a plugin's name would make all plugins of its type look alike.
+    fn short(word: &str) -> &str {
+        word.rsplit('/').next().unwrap_or(word)
+    }
+    let remedy = match key::nearest(supported.iter().copied().map(short), short(option)) {
+        Some(near) if near != short(option) => format!("remove it, or did you mean {near}?"),
+        _ => "remove it".to_owned(),
+    };
+    format!("`{}` is refused: FLURM does not know or enforce it; {remedy}", shorten(option))
 }
 
 pub(crate) fn place(file: &str, token: &Token) -> Place {

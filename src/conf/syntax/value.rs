@@ -16,12 +16,39 @@ pub struct Value {
     pub skipped: Vec<String>,
 }
 
+/// A text that is not a value of its kind.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{0}` is not {1}")]
+pub struct ValueError(String, Expected);
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Expected {
+    #[error("a whole number from 0 to {0} or UNLIMITED")]
+    Number(u64),
+    #[error("YES or NO")]
+    Flag,
+    #[error(
+        "a time: expected minutes, minutes:seconds, hours:minutes:seconds, \
+         days-hours[:minutes[:seconds]] or UNLIMITED"
+    )]
+    Time,
+    #[error("a time such as 500us, 100ms or 8s")]
+    Span,
+    #[error("a percentage")]
+    Percent,
+    #[error("a port from 1 to 65535 or a range")]
+    Ports,
+    #[error("one of {}", list(.0))]
+    Word(&'static [(&'static str, u64)]),
+}
+
 /// Sentinel for an unlimited time, in seconds.
 pub const NO_LIMIT: u64 = u64::MAX;
 
 /// Parses `text` as `kind`. The error lists the accepted values.
-pub fn read(kind: Kind, text: &str) -> Result<Value, String> {
+pub fn read(kind: Kind, text: &str) -> Result<Value, ValueError> {
     let plain = |text: String, number| Value { text, number, skipped: Vec::new() };
+    let not = |expected| ValueError(text.to_owned(), expected);
     match kind {
         Kind::Text | Kind::Each | Kind::Line(_) => Ok(plain(text.to_owned(), None)),
         Kind::Number(max) => {
@@ -34,26 +61,21 @@ pub fn read(kind: Kind, text: &str) -> Result<Value, String> {
             Ok(plain(if flag { "yes" } else { "no" }.to_owned(), Some(u64::from(flag))))
         }
         Kind::Time => {
-            let expected = "expected minutes, minutes:seconds, hours:minutes:seconds, \
-                            days-hours[:minutes[:seconds]] or UNLIMITED";
-            let seconds =
-                time(text).ok_or_else(|| format!("`{text}` is not a time: {expected}"))?;
+            let seconds = time(text).ok_or_else(|| not(Expected::Time))?;
             Ok(plain(show_time(seconds), Some(seconds)))
         }
         Kind::Span => {
-            let micros = span(text)
-                .ok_or_else(|| format!("`{text}` is not a time such as 500us, 100ms or 8s"))?;
+            let micros = span(text).ok_or_else(|| not(Expected::Span))?;
             Ok(plain(show_span(micros), Some(micros)))
         }
         Kind::Percent => {
-            let tenths = percent(text).ok_or_else(|| format!("`{text}` is not a percentage"))?;
+            let tenths = percent(text).ok_or_else(|| not(Expected::Percent))?;
             Ok(plain(format!("{}.{}%", tenths / 10, tenths % 10), Some(tenths)))
         }
         // `scontrol show config` prints an unset range like this.
         Kind::Ports if text == "0-0" => Ok(plain(String::new(), None)),
         Kind::Ports => {
-            let (first, last) = ports(text)
-                .ok_or_else(|| format!("`{text}` is not a port from 1 to 65535 or a range"))?;
+            let (first, last) = ports(text).ok_or_else(|| not(Expected::Ports))?;
             Ok(plain(show_ports(first, last), Some(u64::from(first))))
         }
         Kind::OneOf(words) => {
@@ -61,14 +83,13 @@ pub fn read(kind: Kind, text: &str) -> Result<Value, String> {
             let is_high = words == LOG_LEVELS && text.parse::<u16>().is_ok_and(|level| level > 9);
             let text = if is_high { "9" } else { text };
             let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
-            let (word, number) =
-                found.ok_or_else(|| format!("`{text}` is not one of {}", list(words)))?;
+            let (word, number) = found.ok_or_else(|| not(Expected::Word(words)))?;
             Ok(plain((*word).to_owned(), Some(*number)))
         }
         Kind::Flags(words) => {
             let value = flags(text, words);
             match value.skipped.first() {
-                Some(word) => Err(format!("`{word}` is not one of {}", list(words))),
+                Some(word) => Err(ValueError(word.clone(), Expected::Word(words))),
                 None => Ok(value),
             }
         }
@@ -98,13 +119,13 @@ fn list(words: &[(&str, u64)]) -> String {
 
 /// Parses an integer like `strtoul` with base 0 (`0x` is hexadecimal, `0` octal). A `K` suffix
 /// multiplies by 1024 if `max` exceeds 16 bits.
-pub fn number(text: &str, max: u64) -> Result<u64, String> {
+pub fn number(text: &str, max: u64) -> Result<u64, ValueError> {
     /// Types up to this maximum take no suffix.
     const SHORT_MAX: u64 = 0xffff;
     if ["UNLIMITED", "INFINITE"].iter().any(|word| word.eq_ignore_ascii_case(text)) {
         return Ok(max);
     }
-    let wrong = || format!("`{text}` is not a whole number from 0 to {max} or UNLIMITED");
+    let wrong = || ValueError(text.to_owned(), Expected::Number(max));
     let trimmed = text.trim_start();
     let (digits, unit) = match trimmed.strip_suffix(['k', 'K']) {
         Some(digits) if max > SHORT_MAX => (digits, 1024),
@@ -134,14 +155,14 @@ fn percent(text: &str) -> Option<u64> {
 }
 
 /// Parses a boolean.
-pub fn flag(text: &str) -> Result<bool, String> {
+pub fn flag(text: &str) -> Result<bool, ValueError> {
     let any = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
     if any(&["yes", "up", "true", "1"]) {
         Ok(true)
     } else if any(&["no", "down", "false", "0"]) {
         Ok(false)
     } else {
-        Err(format!("`{text}` is not YES or NO"))
+        Err(ValueError(text.to_owned(), Expected::Flag))
     }
 }
 
@@ -300,6 +321,7 @@ mod tests {
         let value = read(Kind::Flags(crate::keys::words::PROLOG_FLAGS), "x11,alloc").unwrap();
         assert_eq!((value.text.as_str(), value.number), ("X11,Alloc", Some(21)));
         let wrong = read(Kind::Flags(crate::keys::words::PROLOG_FLAGS), "x12").unwrap_err();
+        let wrong = wrong.to_string();
         assert!(wrong.contains("`x12`") && wrong.contains("Contain"), "{wrong}");
         let loose = read(Kind::LooseFlags(crate::keys::words::PRIVATE_DATA), "jobs,cloud").unwrap();
         assert_eq!((loose.number, loose.skipped), (Some(1), vec!["cloud".to_owned()]));

@@ -121,8 +121,8 @@ impl Node {
                     }
                 }
                 None => {
-                    let text = format!("is ignored; expected one of {}", expected());
-                    report.warning(&key.place, name, text);
+                    let text = format!("is not a known key; expected one of {}", expected());
+                    report.error(&key.place, Some(name), text);
                 }
             }
         }

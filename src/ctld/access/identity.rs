@@ -62,12 +62,6 @@ impl Identity {
         self.owns(job, settings) || self.coordinates(job, settings)
     }
 
-    /// Returns whether this user may run `scontrol shutdown`. `slurm_uid` comes from the local
-    /// slurm.conf, because a controller without a quorum may have no replicated settings.
-    pub fn may_shut_down(self, settings: &Settings, slurm_uid: u32) -> bool {
-        self.uid == slurm_uid || self.is_administrator(settings)
-    }
-
     /// Returns whether this user may set a trigger program with the given owner and mode. Group
     /// membership is left to the kernel, which checks it when the program starts.
     pub fn may_execute(self, owner_uid: u32, mode: u32) -> bool {

@@ -62,20 +62,26 @@ pub(crate) fn modifiable_target<'a>(
     target: &Target,
 ) -> Result<(Found, &'a Job), Refused> {
     let (found, job) = target.find(cluster)?;
-    let settings = cluster.settings();
-    // The records of an array or hetjob have one owner, but may have different accounts.
-    let coordinates_all = || {
-        let whole = match found {
-            Found::First(leader) => Found::Het(leader),
-            _ => found.clone(),
-        };
-        let records = whole.records(cluster).into_iter().map(|(job, _)| job);
-        records.chain([job]).all(|job| caller.coordinates(job, settings))
-    };
-    if !caller.owns(job, settings) && !coordinates_all() {
+    if !caller.owns(job, cluster.settings()) && !coordinates_all(caller, cluster, &found, job) {
         return Err(Errno::AccessDenied.into());
     }
     Ok((found, job))
+}
+
+/// Whether the caller coordinates every record that a request for `found` affects. Those of an array or
+/// hetjob have one owner, but may have different accounts.
+pub(crate) fn coordinates_all(
+    caller: Identity,
+    cluster: &Cluster,
+    found: &Found,
+    job: &Job,
+) -> bool {
+    let whole = match found {
+        Found::First(leader) => Found::Het(*leader),
+        _ => found.clone(),
+    };
+    let records = whole.records(cluster).into_iter().map(|(job, _)| job);
+    records.chain([job]).all(|job| caller.coordinates(job, cluster.settings()))
 }
 
 /// Returns the unsigned sbcast credential of a running job. Only its owner gets one, not even root.

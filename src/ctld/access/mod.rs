@@ -12,19 +12,16 @@ pub mod submit_host;
 pub(crate) mod token;
 pub(crate) mod visibility;
 
-use flurm_model::{Cluster, Errno, JobSpec, PartitionConf, annotation};
+use flurm_model::{Cluster, Errno, JobSpec, PartitionConf};
 
 use crate::access::identity::Identity;
 use crate::refused::Refused;
-
-/// Groups recorded with a job beyond those that a partition lists, for later changes of the lists.
-const UNLISTED_GROUPS_MAX: usize = 64;
 
 /// The facts about a request that partition access rules check.
 pub(crate) struct AccessSubject<'a> {
     /// The sender of the request.
     pub caller: Identity,
-    /// Names of the job owner's groups.
+    /// The job owner's groups that partitions have in `AllowGroups`.
     pub groups: &'a [String],
     /// The sender's host; see [`submit_host`].
     pub host: Option<&'a str>,
@@ -36,21 +33,14 @@ pub(crate) fn admit(
     spec: &mut JobSpec,
     submitter: &AccessSubject<'_>,
 ) -> Result<(), Refused> {
-    let are_all_named = submitter.groups.len() >= spec.groups.len().max(1);
-    if are_all_named && may_wait(cluster) && uses_allow_groups(cluster) {
-        let is_listed = |name: &&str| {
-            cluster.partitions().any(|one| one.conf.allow_groups.iter().any(|group| group == name))
-        };
-        let names = submitter.groups.iter().map(String::as_str).filter(|name| !name.contains(','));
-        let (mut listed, others): (Vec<&str>, Vec<&str>) = names.partition(is_listed);
-        listed.extend(others.into_iter().take(UNLISTED_GROUPS_MAX));
-        spec.requests.set::<annotation::Groups>(Some(listed));
+    if may_wait(cluster) && uses_allow_groups(cluster) {
+        spec.requests.details.set_groups(Some(submitter.groups.to_vec()));
     }
     check(cluster, &cluster.check_admission(spec, submitter.caller.uid)?, submitter)
 }
 
-/// Whether a job may stay pending in a partition that excludes it. An older leader would start it,
-/// a sibling in a federation has to decline it, and an upgraded cluster goes on refusing it.
+/// Whether a job may stay pending in a partition that excludes it. A sibling in a federation has to
+/// decline it, and an upgraded cluster goes on refusing it.
 fn may_wait(cluster: &Cluster) -> bool {
     !cluster.predates_limits() && cluster.federation().is_none()
 }
@@ -64,19 +54,23 @@ pub(crate) fn check(
     for partition in spec.partitions.iter().filter_map(|name| cluster.partition(name)) {
         let conf = &*partition.conf;
         submit_host::check(conf, submitter.host)?;
+        // The model has the same rule for root.
+        if conf.no_root && spec.uid != 0 && spec.uid == cluster.settings().slurm_uid {
+            return Err(Errno::UserIdMissing.into());
+        }
         if !may_wait(cluster) {
             cluster.access_error(spec, conf, submitter.caller.uid).map_or(Ok(()), Err)?;
         }
-        if !spec.requests.has::<annotation::Groups>() {
+        if spec.requests.details.groups.is_none() {
             check_groups(cluster, conf, spec.uid, submitter.groups)?;
         }
-        crate::upgrade::kept::check_account(cluster, spec, conf)?;
+        crate::legacy::check_account(cluster, spec, conf)?;
     }
     Ok(())
 }
 
 /// Returns whether any partition sets `AllowGroups`.
-pub(crate) fn uses_allow_groups(cluster: &Cluster) -> bool {
+pub fn uses_allow_groups(cluster: &Cluster) -> bool {
     cluster.partitions().any(|partition| !partition.conf.allow_groups.is_empty())
 }
 
@@ -91,7 +85,7 @@ pub(crate) fn check_user(
     if conf.root_only && !caller.is_slurm_user(cluster.settings()) {
         return Err(Errno::AccessDenied.into());
     }
-    if conf.no_root && owner_uid == 0 {
+    if conf.no_root && (Identity { uid: owner_uid, gid: 0 }).is_slurm_user(cluster.settings()) {
         return Err(Errno::UserIdMissing.into());
     }
     check_groups(cluster, conf, owner_uid, groups)

@@ -39,6 +39,11 @@ impl TokenPolicy {
         Ok(Self { privileged, lifespan_max_s })
     }
 
+    /// Shortens a lifespan in seconds to what the caller may have.
+    pub fn cap(self, seconds: u32) -> u32 {
+        if self.privileged { seconds } else { seconds.min(self.lifespan_max_s) }
+    }
+
     /// Returns the user name and the lifespan in seconds of the token to issue.
     ///
     /// # Errors

@@ -10,7 +10,7 @@ use crate::request::Request;
 
 /// The parts of the cluster that one caller may see.
 #[derive(Clone, Copy)]
-pub(crate) struct Visibility<'a> {
+pub struct Visibility<'a> {
     cluster: &'a Cluster,
     caller: Identity,
     /// The caller's name and gids, if they were looked up.
@@ -28,7 +28,7 @@ impl<'a> Visibility<'a> {
     }
 
     /// Returns the visibility for `caller`. The other arguments are those of [`Request`].
-    pub(crate) fn new(
+    pub fn new(
         cluster: &'a Cluster,
         caller: Identity,
         user: Option<&'a (String, Vec<u32>)>,
@@ -40,7 +40,7 @@ impl<'a> Visibility<'a> {
     }
 
     /// Whether `PrivateData=jobs` applies to the caller.
-    pub(crate) fn restricts_jobs(self) -> bool {
+    pub fn restricts_jobs(self) -> bool {
         self.private_data & private_data::JOBS != 0
     }
 
@@ -57,13 +57,13 @@ impl<'a> Visibility<'a> {
     /// Whether the job is visible. With `PrivateData=jobs` that takes its owner, or else an account
     /// coordinator or, with `MCSParameters=privatedata`, a user of its label
     /// (`_hide_job_user_rec`).
-    pub(crate) fn job(self, job: &Job) -> bool {
+    pub fn job(self, job: &Job) -> bool {
         let spec = &job.spec;
         self.job_of(spec.uid, spec.account.as_deref(), spec.requests.mcs_label.as_deref())
     }
 
     /// Like [`Self::job`], from the job's owner, account and MCS label.
-    pub(crate) fn job_of(self, uid: u32, account: Option<&str>, label: Option<&str>) -> bool {
+    pub fn job_of(self, uid: u32, account: Option<&str>, label: Option<&str>) -> bool {
         let settings = self.cluster.settings();
         if self.private_data & private_data::JOBS == 0 || uid == self.caller.uid {
             return true;
@@ -77,7 +77,7 @@ impl<'a> Visibility<'a> {
 
     /// Whether the job appears in a general listing: one of its partitions must be listed too,
     /// unless all were removed.
-    pub(crate) fn lists_job(self, job: &Job, show_flags: u16) -> bool {
+    pub fn lists_job(self, job: &Job, show_flags: u16) -> bool {
         let known = job.partitions.iter().filter_map(|name| self.cluster.partition(name));
         let mut partitions = known.peekable();
         let open = partitions.peek().is_none()
@@ -86,7 +86,7 @@ impl<'a> Visibility<'a> {
     }
 
     /// Whether a partition is listed: not hidden ones, nor those of other groups (`_part_is_visible`).
-    pub(crate) fn lists_partition(self, partition: &Partition, show_flags: u16) -> bool {
+    pub fn lists_partition(self, partition: &Partition, show_flags: u16) -> bool {
         let all = show_flags & SHOW_ALL != 0 || self.caller.is_operator(self.cluster.settings());
         let allowed = &partition.conf.allow_groups;
         let in_group = allowed.is_empty() || self.groups.iter().any(|name| allowed.contains(name));
@@ -94,17 +94,17 @@ impl<'a> Visibility<'a> {
     }
 
     /// Enforces `PrivateData=nodes`.
-    pub(crate) fn nodes(self) -> Result<(), Refused> {
+    pub fn nodes(self) -> Result<(), Refused> {
         self.open(private_data::NODES)
     }
 
     /// Enforces `PrivateData=partitions`.
-    pub(crate) fn partitions(self) -> Result<(), Refused> {
+    pub fn partitions(self) -> Result<(), Refused> {
         self.open(private_data::PARTITIONS)
     }
 
     /// Whether a reservation is listed. With `PrivateData=reservations`, only its users see it.
-    pub(crate) fn reservation(self, reservation: &Reservation) -> bool {
+    pub fn reservation(self, reservation: &Reservation) -> bool {
         let is_user = |(name, gids): &(String, Vec<u32>)| {
             self.cluster.is_reservation_user(reservation, name, gids)
         };
@@ -113,7 +113,7 @@ impl<'a> Visibility<'a> {
 
     /// Whether the usage of an association is visible. `user` is empty for an account. With
     /// `PrivateData=usage`, callers see their own and those of the accounts that they coordinate.
-    pub(crate) fn usage(self, user: &str, account: &str) -> bool {
+    pub fn usage(self, user: &str, account: &str) -> bool {
         let accounting = &self.cluster.settings().accounting;
         self.private_data & private_data::USAGE == 0
             || accounting.uids.get(user) == Some(&self.caller.uid)
@@ -134,7 +134,7 @@ impl<'a> Visibility<'a> {
 #[cfg(test)]
 mod tests {
     use flurm_base::Time;
-    use flurm_model::{Actor, Command, Config, JobSpec, PartitionConf, PartitionName, Settings};
+    use flurm_model::{Actor, Config, JobSpec, Operation, PartitionConf, PartitionName, Settings};
     use flurm_wire::Message;
     use flurm_wire::messages::{JobInfoRequest, JobStateRequest, JobUserInfoRequest};
 
@@ -162,12 +162,12 @@ mod tests {
         };
         let mut cluster = crate::test_support::new_cluster();
         let at = Time::from_secs(1);
-        cluster.apply(&Command::Configure { at, config: Box::new(config) });
+        cluster.apply(&Operation::configure(Box::new(config)).at(at));
         for (uid, partition) in [(ALICE, "open"), (BOB, "open"), (BOB, "cellar")] {
             let partitions = vec![PartitionName::from(partition)];
             let spec = Box::new(JobSpec { uid, partitions, ..JobSpec::default() });
             let by = Actor { uid, privileged: false };
-            cluster.apply(&Command::Submit { at, key: None, by, spec });
+            cluster.apply(&Operation::submit(None, by, spec).at(at));
         }
         assert_eq!(cluster.jobs().count(), 3);
         cluster

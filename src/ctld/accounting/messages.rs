@@ -27,7 +27,7 @@ pub struct Target<'a> {
 
 impl Target<'_> {
     /// In `flags`: `JobAcctGatherType` is not set.
-    pub const NO_USAGE: u32 = flurm_base::slurm::spare_bits::NO_USAGE;
+    pub const NO_USAGE: u32 = 1 << 31;
 }
 
 /// Returns the messages of a record; none for the records that concern only the catalog.
@@ -41,8 +41,7 @@ pub fn messages(record: &Record, target: &Target<'_>) -> Vec<DbdMessage> {
         })],
         Record::Node(node) => vec![node_state(node, target)],
         Record::Reservation(record) => vec![reservation(record, target)],
-        Record::Job(job) => job_messages::job(job, None, target),
-        Record::DetailedJob(job, details) => job_messages::job(job, Some(details), target),
+        Record::Job(job, details) => job_messages::job(job, details.as_ref(), target),
         Record::Script { digests, batch } => vec![job_messages::script(digests, batch)],
         Record::Suspension { key, at, suspended } => {
             vec![job_messages::suspension(key, *at, *suspended, target)]
@@ -50,8 +49,7 @@ pub fn messages(record: &Record, target: &Target<'_>) -> Vec<DbdMessage> {
         Record::Resized { key, start, end } => {
             vec![job_messages::resized(key, *start, *end, target)]
         }
-        Record::StepStart(step) => vec![job_messages::step_start(step, [None; 3], target)],
-        Record::StepStartWithFrequency(step, frequency) => {
+        Record::StepStart(step, frequency) => {
             vec![job_messages::step_start(step, *frequency, target)]
         }
         Record::StepEnd(step) => vec![job_messages::step_end(step, target)],

@@ -13,4 +13,4 @@ pub(crate) mod usage;
 pub use ids::Ids;
 pub use messages::{Target, entry_messages, messages, tres_to_add};
 pub use settings::{recording, storage_port};
-pub use tables::Tables;
+pub use tables::{ReplyError, Tables};

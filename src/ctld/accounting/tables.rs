@@ -6,6 +6,20 @@ use flurm_wire::dbd::{
     WcKey, WcKeyCond,
 };
 
+/// Why a reply of the accounting storage is of no use.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplyError {
+    /// The error number and comment of a refusal.
+    #[error("a query was refused with error {0}: {1}")]
+    Refused(u32, String),
+    /// It holds no table.
+    #[error("a query got an unexpected reply")]
+    Unexpected,
+    /// It holds no list of federations.
+    #[error("the query for federations was refused")]
+    NoFederations,
+}
+
 /// The replies to the queries that slurmctld makes when it connects. Associations include the limits
 /// and QOS that they inherit.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -58,7 +72,7 @@ impl Tables {
     ///
     /// # Errors
     /// The storage refused the query. Using part of the tables would drop limits.
-    pub fn absorb(&mut self, reply: DbdMessage) -> Result<(), String> {
+    pub fn absorb(&mut self, reply: DbdMessage) -> Result<(), ReplyError> {
         match reply {
             DbdMessage::DbdGotTres(list) => {
                 self.tres = list.records.unwrap_or_default();
@@ -72,9 +86,9 @@ impl Tables {
             DbdMessage::DbdGotRes(list) => self.resources = list.records.unwrap_or_default(),
             DbdMessage::PersistRc(refusal) => {
                 let comment = refusal.comment.unwrap_or_default();
-                return Err(format!("a query was refused with error {}: {comment}", refusal.rc));
+                return Err(ReplyError::Refused(refusal.rc, comment));
             }
-            _ => return Err("a query got an unexpected reply".into()),
+            _ => return Err(ReplyError::Unexpected),
         }
         Ok(())
     }

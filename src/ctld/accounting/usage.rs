@@ -18,13 +18,15 @@ const BUILT_IN_MAX: u32 = 8;
 const ENERGY: u32 = 3;
 
 /// Adds the usage of a completion report to its command, if it will be recorded.
-pub(crate) fn with_usage(report: Command, usage: Option<&JobAcct>, cluster: &Cluster) -> Command {
-    match usage.filter(|_| cluster.settings().recording.storage != Storage::None) {
-        Some(usage) => {
-            Command::WithUsage { report: Box::new(report), usage: Box::new(read(usage)) }
-        }
-        None => report,
+pub(crate) fn with_usage(
+    mut report: Command,
+    usage: Option<&JobAcct>,
+    cluster: &Cluster,
+) -> Command {
+    if let Some(usage) = usage.filter(|_| cluster.settings().recording.storage != Storage::None) {
+        report.operation.set_usage(Box::new(read(usage)));
     }
+    report
 }
 
 fn read(usage: &JobAcct) -> StepUsage {

@@ -1,7 +1,7 @@
 //! Tests of admission, permissions and lookups.
 
 use flurm_base::{JobId, RequestKey};
-use flurm_model::{Actor, Config, JobSpec};
+use flurm_model::{Actor, Config, JobSpec, Operation};
 use flurm_wire::StepId;
 use flurm_wire::records::{JobDesc, StatsRequest, UpdateReservation};
 
@@ -29,7 +29,7 @@ fn config() -> Config {
 /// One node with two CPUs, and Alice's pending allocation as job 1.
 fn cluster() -> Cluster {
     let mut cluster = new_cluster();
-    cluster.apply(&Command::Configure { at: NOW, config: Box::new(config()) });
+    cluster.apply(&Operation::configure(Box::new(config())).at(NOW));
     let message = Message::RequestResourceAllocation(desc(1));
     let Action::Propose(command, _) = action(&cluster, ALICE, Some(KEY), &message) else {
         panic!("the job was not admitted")
@@ -102,7 +102,7 @@ fn infeasible_crontab_job_gets_a_crontab_reply() {
     (spec.size.cpus_per_task, spec.size.cpus_min) = (Some(3), 3);
     let by = Actor { uid: ALICE, privileged: false };
     let mut command =
-        Command::SetCrontab { at: NOW, by, uid: ALICE, text: None, specs: vec![spec] };
+        Operation::SetCrontab { by, uid: ALICE, text: None, specs: vec![spec] }.at(NOW);
     let reply = crate::job::feasibility::refuse_infeasible(
         &mut command,
         &mut crate::ReplyKind::Crontab,
@@ -130,7 +130,7 @@ fn retry_of_rejected_submission_gets_the_recorded_error() {
     let Action::Propose(mut command, _) = action(&cluster, ALICE, key, &message) else {
         panic!("the job was not admitted")
     };
-    let Command::Allocate { spec, .. } = &mut *command else { panic!("{command:?}") };
+    let Operation::Allocate { spec, .. } = &mut command.operation else { panic!("{command:?}") };
     let unavailable = Errno::RequestedNodeConfigUnavailable;
     assert!(spec.reject(&flurm_model::Refusal::new(unavailable, "no such disk")));
     let later = code(Errno::InvalidTimeLimit.number());
@@ -182,12 +182,6 @@ fn sbcast_needs_the_owner_and_a_running_job() {
 }
 
 #[test]
-fn slurm_user_may_shut_down_an_unconfigured_controller() {
-    let may = |uid| user(uid).may_shut_down(new_cluster().settings(), SLURM_UID);
-    assert_eq!([0, SLURM_UID, ALICE].map(may), [true, true, false]);
-}
-
-#[test]
 fn trigger_program_must_be_executable() {
     let may = |owner| [0o700, 0o655].map(|mode| user(ALICE).may_execute(owner, mode));
     assert_eq!([ALICE, BOB].map(may), [[true, false], [false, true]]);
@@ -213,7 +207,7 @@ fn lookups_cover_job_owner_and_reservation_names() {
 fn finished_job_is_logged_with_state_and_exit_code() {
     let (mut cluster, job) = (cluster(), JobId(1));
     let by = Actor { uid: ALICE, privileged: false };
-    cluster.apply(&Command::Kill { at: NOW, job, by, signal: 9, flags: 0 });
+    cluster.apply(&Operation::Kill { job, by, signal: 9, flags: 0 }.at(NOW));
     let ended = flurm_model::Event::JobEnded(job, cluster.job(job).unwrap().attempt);
     let line = crate::job_log_line(&ended, &cluster).unwrap();
     assert!(line.starts_with("job finished JobId=1 State=CANCELLED ExitCode=0:"), "{line}");

@@ -1,10 +1,10 @@
 //! `scontrol create`, `update` and `delete partition`.
 
 use flurm_base::slurm::SHARED_FORCE;
-use flurm_model::extension::{ExclusiveTopology, PartitionTopology};
+use flurm_model::Overridable::{ExclusiveTopology, PartitionTopology};
 use flurm_model::{
-    Cluster, ClusterAct, Command, Errno, JobDefaults, Limit, NodeName, OverSubscribe,
-    PartitionConf, PartitionName, PartitionState, extension,
+    Cluster, ClusterAct, Errno, Job, JobDefaults, Limit, NodeName, Operation, OverSubscribe,
+    PartitionConf, PartitionName, PartitionState,
 };
 use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
@@ -43,15 +43,22 @@ pub(crate) fn answer(
         (Some(partition), false) => (*partition.conf).clone(),
         (None, true) => PartitionConf { name, nodes_min: 1, ..PartitionConf::default() },
     };
+    let qos = conf.qos.clone();
     apply(change, &mut conf, cluster)?;
+    // The usage of a running job would move to a QOS under which it never started.
+    let is_running = |job: &Job| job.partition == conf.name && !job.base.is_terminal();
+    if conf.qos != qos && cluster.holding().any(is_running) {
+        let text = "the QOS of a partition cannot change while jobs run in it";
+        return Err(Refused::because(Errno::PartitionInUse.number(), text));
+    }
     let by = caller.actor(cluster.settings());
     let overrides = topology_overrides(change, &conf.name, cluster)?;
     let command =
-        Box::new(Command::UpdatePartition { at: now, by, create, partition: Box::new(conf) });
+        Box::new(Operation::UpdatePartition { by, create, partition: Box::new(conf) }.at(now));
     if overrides.is_empty() {
         return Ok(Decision::Propose(command, ReplyKind::Code));
     }
-    let overrides = overrides.into_iter().map(|act| Box::new(Command::OfCluster { at: now, act }));
+    let overrides = overrides.into_iter().map(|act| Box::new(Operation::OfCluster { act }.at(now)));
     Ok(Decision::ProposeMany(
         [command].into_iter().chain(overrides).collect(),
         Gather::FirstRefusal,
@@ -65,7 +72,7 @@ pub(crate) fn delete(rpc: Rpc<'_>, delete: &DeletePartition) -> Result<Decision,
     let partition = PartitionName::from(name);
     cluster.partition(&partition).ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?;
     let by = caller.actor(cluster.settings());
-    let command = Command::DeletePartition { at: now, by, partition };
+    let command = Operation::DeletePartition { by, partition }.at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
@@ -88,7 +95,8 @@ fn apply(
         2 => PartitionState::Drain,
         _ => PartitionState::Up,
     };
-    put_flags(change.flags, conf);
+    // scontrol before 26.05.7 sets every bit for `ExclusiveUser=YES ExclusiveTopo=YES`.
+    put_flags(if change.flags == u32::MAX { FLAG_EXCLUSIVE_TOPO.0 } else { change.flags }, conf);
     conf.time_max = limit(change.max_time).unwrap_or(conf.time_max);
     // As in Slurm, a `DefaultTime` above `MaxTime` is ignored.
     if change.default_time <= conf.time_max.or(flurm_wire::INFINITE) {
@@ -159,7 +167,7 @@ fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refused>
     }
 }
 
-/// Returns the changes of `Topology` and `Exclusive=TOPO`, which are extensions of the settings.
+/// Returns the changes of `Topology` and `Exclusive=TOPO`, which override the settings.
 fn topology_overrides(
     change: &UpdatePartition,
     partition: &str,
@@ -167,7 +175,7 @@ fn topology_overrides(
 ) -> Result<Vec<ClusterAct>, Refused> {
     let name = change.topology_name.as_deref().map(|it| Some(it).filter(|name| !name.is_empty()));
     if let Some(Some(name)) = name
-        && cluster.setting::<extension::Topology>(name).is_none()
+        && cluster.settings().fabric.topology(name).is_none()
         && name != flurm_conf::Topologies::DEFAULT_NAME
     {
         let text = format!("no topology is named {name}");
@@ -175,15 +183,10 @@ fn topology_overrides(
     }
     let (set, clear) = FLAG_EXCLUSIVE_TOPO;
     let exclusive =
-        (change.flags & (set | clear) != 0).then(|| (change.flags & set != 0).then_some(()));
-    let name = name.and_then(|it| cluster.override_for::<PartitionTopology>(partition, it));
-    let exclusive =
-        exclusive.and_then(|it| cluster.override_for::<ExclusiveTopology>(partition, it));
-    let acts = Vec::from_iter(name.into_iter().chain(exclusive));
-    if let Some(ClusterAct::Override { kind, .. }) = acts.first() {
-        cluster.require_version(flurm_model::CLUSTER_VERSION_FABRIC, kind.key())?;
-    }
-    Ok(acts)
+        (change.flags & (set | clear) != 0).then(|| (change.flags & set != 0).then_some(""));
+    let name = name.and_then(|it| cluster.override_for(PartitionTopology, partition, it));
+    let exclusive = exclusive.and_then(|it| cluster.override_for(ExclusiveTopology, partition, it));
+    Ok(name.into_iter().chain(exclusive).collect())
 }
 
 fn put_nodes(

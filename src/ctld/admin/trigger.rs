@@ -1,9 +1,8 @@
 //! `strigger`: sets, shows and clears event triggers (`trigger_mgr.c`).
 
 use flurm_base::JobId;
-use flurm_base::slurm::spare_bits::BY_SLUID;
 use flurm_model::{
-    Cluster, Command, Errno, Trigger, TriggerAct, TriggerArgument, Watched, trigger_events as on,
+    Cluster, Errno, Operation, Trigger, TriggerAct, TriggerArgument, Watched, trigger_events as on,
 };
 use flurm_wire::messages::{Trigger as Sent, Triggers};
 use flurm_wire::{Message, NO_VAL};
@@ -62,6 +61,10 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     let slurm_uid = settings.slurm_uid;
+    if rpc.request.restrictions.forbids_triggers {
+        let text = "SlurmctldParameters=disable_triggers forbids new triggers";
+        return Err(Refused::because(flurm_wire::Errno::ESLURM_DISABLED.0, text));
+    }
     if !settings.user_triggers && !caller.is_slurm_user(settings) {
         let text =
             "only SlurmUser may set triggers without SlurmctldParameters=allow_user_triggers";
@@ -75,7 +78,8 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
     let by_sluid = sent.res_type == OF_JOB && sluid_in(sent).is_some();
     let trigger = Trigger {
         of: watched(sent, cluster)?,
-        events: sent.trig_type | if by_sluid { BY_SLUID } else { 0 },
+        events: sent.trig_type,
+        is_by_sluid: by_sluid,
         offset_s: i32::from(sent.offset) - OFFSET_ZERO,
         permanent: sent.flags & PERMANENT != 0,
         uid: caller.uid,
@@ -83,7 +87,7 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
         program: sent.program.clone().unwrap_or_default(),
     };
     let act = Box::new(TriggerAct::Set(trigger));
-    Ok(Decision::Propose(Box::new(Command::OfTriggers { at: now, act }), ReplyKind::Code))
+    Ok(Decision::Propose(Box::new(Operation::OfTriggers { act }.at(now)), ReplyKind::Code))
 }
 
 fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
@@ -135,7 +139,7 @@ pub(crate) fn clear(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
     }
     let by = caller.actor(cluster.settings());
     let act = Box::new(TriggerAct::Clear { by, id, job, uid });
-    Ok(Decision::Propose(Box::new(Command::OfTriggers { at: now, act }), ReplyKind::Code))
+    Ok(Decision::Propose(Box::new(Operation::OfTriggers { act }.at(now)), ReplyKind::Code))
 }
 
 /// Lists all triggers; strigger does the filtering.
@@ -143,7 +147,7 @@ pub(crate) fn shown(view: &ViewContext<'_>) -> Message {
     let show = |(id, trigger): (u32, &Trigger)| {
         let (res_type, res_id) = match &trigger.of {
             Watched::Job(job) => match view.cluster.job(*job) {
-                Some(job) if trigger.events & BY_SLUID != 0 => {
+                Some(job) if trigger.is_by_sluid => {
                     (OF_JOB, flurm_wire::token::sluid_text(job.attempt.0))
                 }
                 _ => (OF_JOB, job.to_string()),
@@ -160,7 +164,7 @@ pub(crate) fn shown(view: &ViewContext<'_>) -> Message {
             trig_id: id,
             res_type,
             res_id: Some(res_id),
-            trig_type: trigger.events & !BY_SLUID,
+            trig_type: trigger.events,
             control_inx: 0,
             offset: u16::try_from(trigger.offset_s + OFFSET_ZERO).unwrap_or(0),
             user_id: trigger.uid,

@@ -5,7 +5,7 @@
 
 use flurm_base::Time;
 use flurm_conf::words;
-use flurm_model::{Command, Tune};
+use flurm_model::{Operation, Tune};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::access::rpc::unsupported;
@@ -80,7 +80,7 @@ pub(crate) fn decide(request: &Request<'_>, now: Time) -> Result<Decision, Refus
     if matches!(tune, Tune::SchedulerLog(_)) && !request.has_scheduler_log {
         return Err(Refused::plain(Errno::ESLURM_DISABLED.0));
     }
-    Ok(Decision::Propose(Box::new(Command::Tune { at: now, tune }), ReplyKind::Code))
+    Ok(Decision::Propose(Box::new(Operation::Tune { tune }.at(now)), ReplyKind::Code))
 }
 
 #[cfg(test)]

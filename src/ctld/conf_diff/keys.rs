@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::hostlist;
 use flurm_conf::associations::{Association, Limits, Qos};
-use flurm_conf::{Conf, FlurmConf, FlurmDetails};
+use flurm_conf::{Conf, FlurmConf};
 use flurm_model::{ControllerConf, Multifactor, NodeConf, PartitionConf, Settings};
 
 use super::Field;
@@ -15,11 +15,15 @@ use super::fields::{field, named_fields, opaque};
 
 /// Compares settings, except the priority rules, controllers and associations.
 pub(super) fn settings(old: &Settings, new: &Settings) -> Vec<Field> {
-    // The keys behind the extensions are compared in the files.
-    let [old, new] = &[old, new].map(|settings| Settings {
-        node_set_lists: settings.listed_node_sets().cloned().collect(),
-        ..settings.clone()
-    });
+    // The keys behind these are compared in the files.
+    let old = &Settings {
+        fabric: new.fabric.clone(),
+        expedited: new.expedited,
+        node_memory_percent: new.node_memory_percent,
+        keeps_power_save: new.keeps_power_save,
+        suspend_exceptions: new.suspend_exceptions.clone(),
+        ..old.clone()
+    };
     named_fields!(old, new;
         "ClusterName" => cluster_name, "SlurmUser" => slurm_uid, "SlurmdPort" => slurmd_port,
         "FirstJobId" => job_id_first, "MaxJobId" => job_id_max, "MaxJobCount" => job_count_max,
@@ -52,6 +56,9 @@ pub(super) fn settings(old: &Settings, new: &Settings) -> Vec<Field> {
         "TaskPluginParam=OOMKillStep" => oom_kills_step,
         "PrologSlurmctld (set)" => programs.prolog, "EpilogSlurmctld (set)" => programs.epilog,
         "PrologFlags (bits)" => programs.node_flags,
+        "SchedulerParameters=nohold_on_prolog_fail" => programs.retries_elsewhere,
+        "SchedulerParameters=ignore_prefer_validation" => programs.ignores_prefer_validation,
+        "LicenseParameters=RemoteFuzzyMatch" => programs.has_fuzzy_licenses,
         "PreemptType" => preemption.kind, "PreemptMode" => preemption.mode,
         "PreemptMode=GANG" => preemption.gang, "PreemptMode=WITHIN" => preemption.within,
         "PreemptMode=PRIORITY" => preemption.by_priority,
@@ -81,6 +88,7 @@ pub(super) fn priority(old: &Multifactor, new: &Multifactor) -> Vec<Field> {
         "PriorityDecayHalfLife" => half_life, "PriorityCalcPeriod" => period,
         "PriorityFavorSmall" => favors_small, "FairShareDampeningFactor" => dampening,
         "PriorityFlags (bits)" => flags, "PriorityUsageResetPeriod" => reset,
+        "PriorityUsageResetPeriod=NOW" => resets_now,
     )
 }
 
@@ -157,8 +165,12 @@ pub(super) fn qos(old: &Qos, new: &Qos) -> Vec<Field> {
 
 fn flurm(old: &FlurmConf, new: &FlurmConf) -> Vec<Field> {
     // Peers are compared as the replicated controllers.
-    let old = FlurmConf { warnings: new.warnings.clone(), peers: new.peers.clone(), ..old.clone() };
-    named_fields!(&old, new;
+    let (warnings, peers) = (new.warnings.clone(), new.peers.clone());
+    let policies =
+        (old.idle_gpu_policies != new.idle_gpu_policies).then(|| opaque("IdleGpuPolicy"));
+    let idle_gpu_policies = new.idle_gpu_policies.clone();
+    let old = FlurmConf { warnings, peers, idle_gpu_policies, ..old.clone() };
+    let mut fields = named_fields!(&old, new;
         "DataDir" => data_dir_pattern, "ListenAddr" => listen_addrs, "SackSocket" => sack_socket,
         "EnergyCounters" => energy_counters, "RunDir" => run_dir,
         "HeartbeatInterval" => heartbeat_interval, "ElectionTimeoutMin" => election_timeout_min,
@@ -172,16 +184,10 @@ fn flurm(old: &FlurmConf, new: &FlurmConf) -> Vec<Field> {
         "AccountingDir" => accounting_dir_pattern, "Dashboard" => dashboard,
         "LogFormat=json" => log_json, "Metrics" => metrics,
         "TrustAccountingKey" => trust_accounting_key,
-    )
-}
-
-/// Like [`file_changes`], for the newer keys of flurm.conf.
-pub fn detail_changes(old: &FlurmDetails, new: &FlurmDetails) -> Vec<Field> {
-    let policies =
-        (old.idle_gpu_policies != new.idle_gpu_policies).then(|| opaque("IdleGpuPolicy"));
-    let url = field("DashboardURL", &old.dashboard_url, &new.dashboard_url);
-    let secret = field("DashboardProxySecretFile", &old.proxy_secret_file, &new.proxy_secret_file);
-    [url, secret, policies].into_iter().flatten().collect()
+        "DashboardURL" => dashboard_url, "DashboardProxySecretFile" => proxy_secret_file,
+    );
+    fields.extend(policies);
+    fields
 }
 
 /// Compares the keys of two versions of slurm.conf and flurm.conf, replicated or not.

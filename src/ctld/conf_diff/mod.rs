@@ -15,9 +15,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use keys::{detail_changes, file_changes};
+pub use keys::file_changes;
 pub use preview::{AffectedJob, JobEffect, Preview};
-pub use rollback::{HistoryEntry, Rollback, check_files, history, rollback_config};
+pub use rollback::{HistoryEntry, Rollback, RollbackError, check_files, history, rollback_config};
 
 /// The kind of configuration entity in a [`Change`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

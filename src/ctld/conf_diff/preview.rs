@@ -1,7 +1,7 @@
 //! The effects of a configuration, found by applying it to a copy of the state.
 
 use flurm_base::Time;
-use flurm_model::{Cluster, Command, Config, Hold, Job, JobBase, Reply, Tuning};
+use flurm_model::{Cluster, Config, Hold, Job, JobBase, Operation, Refusal, Reply, Tuning};
 use serde::{Deserialize, Serialize};
 
 use super::compare::{changes, group_nodes};
@@ -57,11 +57,11 @@ impl Preview {
     ///
     /// # Errors
     /// The state refuses the configuration.
-    pub fn of(before: &Cluster, config: Config, at: Time) -> Result<Self, String> {
+    pub fn of(before: &Cluster, config: Config, at: Time) -> Result<Self, Refusal> {
         let mut after = before.clone();
-        let applied = after.apply(&Command::Configure { at, config: Box::new(config) });
+        let applied = after.apply(&Operation::configure(Box::new(config)).at(at));
         if let Reply::Refused(refusal) = applied.reply {
-            return Err(refusal.text);
+            return Err(refusal);
         }
         let affected = |job: &Job| affected_job(job, &after);
         let mut jobs: Vec<AffectedJob> = before.jobs().filter_map(affected).collect();

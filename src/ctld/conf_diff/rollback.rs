@@ -2,7 +2,7 @@
 
 use flurm_base::hostlist;
 use flurm_conf::{Conf, FlurmConf};
-use flurm_model::{CLUSTER_VERSION_POLICY, Cluster, Config, ConfigRecord, prolog_flags};
+use flurm_model::{Cluster, Config, ConfigRecord};
 use serde::{Deserialize, Serialize};
 
 use super::Preview;
@@ -66,6 +66,27 @@ pub fn history(records: &[ConfigRecord]) -> Vec<HistoryEntry> {
     records.iter().enumerate().map(entry).collect()
 }
 
+/// Why an earlier configuration cannot be put in force.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RollbackError {
+    /// The history has only the one in force.
+    #[error("there is no earlier configuration")]
+    NoEarlier,
+    /// The history does not have this number.
+    #[error("no configuration {0}; see `flurm conf history`")]
+    Unknown(u64),
+    /// It has the files of the one in force.
+    #[error("configuration {0} is already in force")]
+    InForce(u64),
+    /// The daemons take these settings from their files.
+    #[error(
+        "it differs in {} from the files that the daemons use; restore the files and run \
+         `scontrol reconfigure` instead",
+        .0.join(", ")
+    )]
+    Conflict(Vec<&'static str>),
+}
+
 /// Returns the number of an earlier configuration (default: the previous one), and the
 /// configuration to propose for it.
 ///
@@ -74,21 +95,23 @@ pub fn history(records: &[ConfigRecord]) -> Vec<HistoryEntry> {
 ///
 /// # Errors
 /// There is no such configuration, or it is in force.
-pub fn rollback_config(cluster: &Cluster, number: Option<u64>) -> Result<(u64, Config), String> {
-    cluster.require_version(CLUSTER_VERSION_POLICY, "a rollback").map_err(|it| it.text)?;
+pub fn rollback_config(
+    cluster: &Cluster,
+    number: Option<u64>,
+) -> Result<(u64, Config), RollbackError> {
     let (records, now) = (cluster.config_history(), cluster.settings());
     let record = match number {
-        None => records.iter().nth_back(1).ok_or("there is no earlier configuration")?,
+        None => records.iter().nth_back(1).ok_or(RollbackError::NoEarlier)?,
         Some(number) => {
             let found = records.iter().find(|it| it.config.settings.files.serial == number);
-            found.ok_or_else(|| format!("no configuration {number}; see `flurm conf history`"))?
+            found.ok_or(RollbackError::Unknown(number))?
         }
     };
     let mut config = Config { by_order: false, ..Config::clone(&record.config) };
     let settings = &mut config.settings;
     let number = settings.files.serial;
     if settings.files.digest == now.files.digest {
-        return Err(format!("configuration {number} is already in force"));
+        return Err(RollbackError::InForce(number));
     }
     settings.files.serial = now.files.serial + 1;
     settings.licenses = configured_licenses(settings);
@@ -113,28 +136,23 @@ pub fn check_files(
     config: &Config,
     (conf, flurm): (&Conf, &FlurmConf),
     slurm_uid: u32,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, RollbackError> {
     let (own, files) = (&config.settings, crate::cluster_config(conf, slurm_uid));
     let (other, recording) = (&files.settings, crate::accounting::recording(conf, flurm));
-    let flags = own.programs.node_flags ^ other.programs.node_flags;
     let conflicts = [
         ("ClusterName", own.cluster_name != other.cluster_name),
         ("SlurmUser", own.slurm_uid != other.slurm_uid),
         ("the accounting storage", own.recording.storage != recording.storage),
         ("JobCompType", own.recording.completions && !recording.completions),
         ("BurstBufferType", own.burst.is_some() != other.burst.is_some()),
-        ("PrologFlags", flags & !prolog_flags::SCHEDULER_PARAMETERS != 0),
+        ("PrologFlags", own.programs.node_flags != other.programs.node_flags),
         ("PrologSlurmctld", own.programs.prolog && !other.programs.prolog),
         ("EpilogSlurmctld", own.programs.epilog && !other.programs.epilog),
         ("the power saving programs", own.power.saves && !other.power.saves),
     ];
     let keys: Vec<&str> = conflicts.iter().filter(|it| it.1).map(|it| it.0).collect();
     if !keys.is_empty() {
-        return Err(format!(
-            "it differs in {} from the files that the daemons use; restore the files and run \
-             `scontrol reconfigure` instead",
-            keys.join(", ")
-        ));
+        return Err(RollbackError::Conflict(keys));
     }
     let defined: std::collections::BTreeSet<_> = files.nodes.iter().map(|it| &it.name).collect();
     let missing = config.nodes.iter().filter(|it| !defined.contains(&it.name));

@@ -2,9 +2,7 @@
 
 use flurm_base::Time;
 use flurm_conf::{Conf, FlurmConf};
-use flurm_model::{
-    Actor, CLUSTER_VERSION_POLICY, Cluster, Command, Config, JobSpec, PartitionName,
-};
+use flurm_model::{Actor, Cluster, Config, JobSpec, Operation, PartitionName};
 
 use super::*;
 
@@ -28,7 +26,7 @@ fn cluster(each: &[&str]) -> Cluster {
     for (serial, lines) in (1..).zip(each) {
         let mut config = Box::new(config(lines));
         config.settings.files = flurm_model::FilesStamp { digest: serial, serial };
-        cluster.apply(&Command::Configure { at: AT, config });
+        cluster.apply(&Operation::configure(config).at(AT));
     }
     cluster
 }
@@ -71,12 +69,7 @@ fn job_of_a_removed_partition_is_held() {
     let mut cluster = cluster(&[&format!("{NODES}PartitionName=old Nodes=n1\n")]);
     let partitions = vec![PartitionName::from("old")];
     let spec = Box::new(JobSpec { uid: 7, partitions, ..JobSpec::default() });
-    cluster.apply(&Command::Submit {
-        at: AT,
-        key: None,
-        by: Actor { uid: 7, privileged: false },
-        spec,
-    });
+    cluster.apply(&Operation::submit(None, Actor { uid: 7, privileged: false }, spec).at(AT));
     let preview = Preview::of(&cluster, config(NODES), AT).unwrap();
     let reason = "partition old was removed".to_owned();
     assert_eq!(
@@ -92,12 +85,12 @@ fn rollback_takes_an_earlier_configuration_with_a_new_number() {
     assert_eq!(history(cluster.config_history())[1].summary, "MaxJobCount");
     let (number, config) = rollback_config(&cluster, None).unwrap();
     assert_eq!((number, config.settings.files.serial, config.settings.files.digest), (1, 3, 1));
-    assert!(rollback_config(&cluster, Some(2)).unwrap_err().contains("already in force"));
-    assert!(rollback_config(&cluster, Some(9)).unwrap_err().contains("no configuration 9"));
-    let refusal =
-        rollback_config(&crate::test_support::cluster_at(CLUSTER_VERSION_POLICY - 1), None)
-            .unwrap_err();
-    assert!(refusal.contains("needs cluster version"), "{refusal}");
+    assert!(
+        rollback_config(&cluster, Some(2)).unwrap_err().to_string().contains("already in force")
+    );
+    assert!(
+        rollback_config(&cluster, Some(9)).unwrap_err().to_string().contains("no configuration 9")
+    );
 }
 
 #[test]
@@ -109,5 +102,5 @@ fn rollback_must_suit_the_files() {
     assert_eq!(check(NODES), Ok(None));
     assert!(check("NodeName=n[1-2]\n").unwrap().unwrap().contains("n[3-4]"));
     let stored = format!("AccountingStorageType=accounting_storage/slurmdbd\n{NODES}");
-    assert!(check(&stored).unwrap_err().contains("the accounting storage"));
+    assert!(check(&stored).unwrap_err().to_string().contains("the accounting storage"));
 }

@@ -4,6 +4,8 @@ use flurm_model::{Cluster, Federation, Member, member_states};
 use flurm_wire::DbdMessage;
 use flurm_wire::dbd::{self, ClusterCond, FederationCond, Modify};
 
+use crate::accounting::ReplyError;
+
 /// The query for the federation of `cluster`.
 pub fn membership_query(cluster: &str) -> DbdMessage {
     let cluster_list = Some(vec![cluster.to_owned()]);
@@ -32,9 +34,9 @@ pub fn membership_of(
     reply: DbdMessage,
     cluster: &str,
     remote_singleton: bool,
-) -> Result<Option<Federation>, String> {
+) -> Result<Option<Federation>, ReplyError> {
     let DbdMessage::DbdGotFederations(list) = reply else {
-        return Err("the query for federations was refused".into());
+        return Err(ReplyError::NoFederations);
     };
     Ok(list.records.iter().flatten().find_map(|record| {
         let members = record.cluster_list.iter().flatten().filter_map(member).collect();

@@ -2,7 +2,9 @@
 
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Command, Errno, FederationAct, Stage, member_bit, origin_of};
+use flurm_model::{
+    Cluster, Command, Errno, FederationAct, Operation, Stage, member_bit, origin_of,
+};
 use flurm_wire::dbd::Reroute;
 use flurm_wire::messages::{JobStepKill, kill_flags};
 use flurm_wire::records::JobDesc;
@@ -110,20 +112,18 @@ pub fn reroute(message: &Message, release: u16, cluster: &Cluster) -> Option<Mes
 pub(crate) fn remove_sibling(kill: &JobStepKill, job: JobId, now: Time) -> Option<Decision> {
     let cluster = kill.sibling.clone().filter(|name| !name.is_empty())?;
     let act = Box::new(FederationAct::RemoveSibling { job, cluster });
-    Some(Decision::Propose(Box::new(Command::OfFederation { at: now, act }), ReplyKind::Code))
+    Some(Decision::Propose(Box::new(Operation::OfFederation { act }.at(now)), ReplyKind::Code))
 }
 
 /// Adds the `--clusters` of a submission or update to the command that it has led to.
-pub fn with_clusters(message: &Message, command: &mut Box<Command>, cluster: &Cluster) {
+pub fn with_clusters(message: &Message, command: &mut Command, cluster: &Cluster) {
     let (Message::RequestSubmitBatchJob(desc)
     | Message::RequestResourceAllocation(desc)
     | Message::RequestUpdateJob(desc)) = message
     else {
         return;
     };
-    let clusters = desc.clusters.as_deref().filter(|_| cluster.federation().is_some());
-    if let Some((clusters, at)) = clusters.map(str::to_owned).zip(command.at()) {
-        let act = Box::new(FederationAct::WithClusters { clusters, command: command.clone() });
-        **command = Command::OfFederation { at, act };
+    if let Some(clusters) = desc.clusters.as_deref().filter(|_| cluster.federation().is_some()) {
+        command.operation.set_clusters(clusters.to_owned());
     }
 }

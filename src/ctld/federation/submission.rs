@@ -2,7 +2,7 @@
 //! treat it as if its owner had submitted it there. The inverse of [`crate::job::submit`].
 
 use flurm_base::Time;
-use flurm_model::{AllocClient, JobSpec, Limit, OpenMode, Sharing, Size, annotation};
+use flurm_model::{AllocClient, JobSpec, Limit, OpenMode, Sharing, Size};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{INFINITE, Message, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
@@ -39,9 +39,9 @@ pub fn submission(spec: &JobSpec, client: Option<&AllocClient>, origin: &str) ->
     let mut desc = Box::new(job(spec));
     desc.origin_cluster = Some(origin.into());
     desc.spank_job_env = spec.spank_variables().map(|entry| entry.as_str().into()).collect();
-    desc.argv = spec.requests.get::<annotation::Command>().map(Text::from).into_iter().collect();
-    if let Some(hosts) = spec.requests.get::<annotation::TaskHosts>() {
-        desc.req_nodes = Some(hosts.0.into());
+    desc.argv = spec.requests.details.command.as_deref().map(Text::from).into_iter().collect();
+    if let Some(hosts) = spec.requests.details.task_hosts.as_deref() {
+        desc.req_nodes = Some(hosts.into());
     }
     if let Some(batch) = &spec.batch {
         desc.script = Some(batch.script.as_str().into());
@@ -109,7 +109,7 @@ fn job(spec: &JobSpec) -> JobDesc {
         submit_line: text(&spec.submit_line),
         alloc_sid: spec.alloc_sid,
         reservation: text(&spec.requests.reservation_text()),
-        job_size_str: spec.requests.get::<annotation::NodeCounts>().map(|counts| counts.0.into()),
+        job_size_str: spec.requests.details.node_counts.as_deref().map(Into::into),
         ..with_size(&spec.size, stored::write(&spec.requests))
     }
 }

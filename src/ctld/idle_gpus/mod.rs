@@ -12,20 +12,14 @@ use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Span, Time, calendar, planted};
 use flurm_conf::{IdleGpuAction, IdleGpuPolicy};
-use flurm_model::{
-    Actor, Addition, Cluster, Command, IdleGpuChange, IdleGpus, Job, KILL_CRON, NodeName,
-    RequeueFlags,
-};
+use flurm_model::{Actor, Cluster, Command, IdleGpuChange, IdleGpus, Job, NodeName, Operation};
 use serde::{Deserialize, Serialize};
 
 pub use self::selection::nodes_to_poll;
 use self::selection::{gpu_jobs, gpus_of, policy_of};
 
-const SIGKILL: u16 = 9;
-
 /// A node's recent measurement of one GPU, on its monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Idleness {
     /// From the first to the last of an unbroken series of idle samples; 0 if the last one was busy.
     pub duration: Span,
@@ -53,7 +47,6 @@ pub struct Monitor {
 
 /// The result of [`Monitor::review`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Review {
     /// To be committed.
     pub commands: Vec<Command>,
@@ -188,18 +181,10 @@ impl Round<'_> {
     }
 
     fn command(&self, job: &Job, policy: Option<&IdleGpuPolicy>, change: IdleGpuChange) -> Command {
-        let (at, id) = (self.now, job.id);
         let by = Actor { uid: self.cluster.settings().slurm_uid, privileged: true };
-        let command = match (&change, policy) {
-            (IdleGpuChange::End(..), Some(policy)) if self.requeues(job, policy) => {
-                Command::Requeue { at, job: id, by, flags: RequeueFlags::default() }
-            }
-            (IdleGpuChange::End(..), _) => {
-                Command::Kill { at, job: id, by, signal: SIGKILL, flags: KILL_CRON }
-            }
-            _ => Command::Update { at, job: id, by, changes: Box::default() },
-        };
-        command.with(Addition::IdleGpus(change))
+        let ends = matches!(change, IdleGpuChange::End(..));
+        let requeues = ends && policy.is_some_and(|policy| self.requeues(job, policy));
+        Operation::OfIdleGpus { job: job.id, by, change, requeues }.at(self.now)
     }
 
     fn local(&self, time: Time) -> String {

@@ -1,7 +1,9 @@
 //! The policy on a cluster whose leader polls each minute.
 
 use flurm_conf::FlurmConf;
-use flurm_model::{Batch, GresFound, JobBase, JobSpec, LimitUsage, Order, Reply, list_found};
+use flurm_model::{
+    Batch, GresFound, JobBase, JobSpec, LimitUsage, Operation, Order, Reply, list_found,
+};
 
 use super::*;
 use crate::cluster_config;
@@ -31,10 +33,10 @@ struct Fixture {
 impl Fixture {
     fn new(policy: &str) -> Self {
         let conf = flurm_conf::parse(&|_| Ok(CONF.to_owned()), "slurm.conf").unwrap();
-        let parsed = FlurmConf::parse_with_details(Some(&|_| Ok(policy.to_owned())), "f", &conf);
+        let parsed = FlurmConf::parse(&|_| Ok(policy.to_owned()), "f", &conf);
         let mut fixture = Self {
             cluster: new_cluster(),
-            policies: parsed.unwrap().1.idle_gpu_policies,
+            policies: parsed.unwrap().idle_gpu_policies,
             monitor: Monitor::default(),
             minute: 0,
             skew: Span(0),
@@ -43,9 +45,7 @@ impl Fixture {
             idle_time: Span(0),
         };
         let at = fixture.now();
-        fixture
-            .cluster
-            .apply(&Command::Configure { at, config: Box::new(cluster_config(&conf, 0)) });
+        fixture.cluster.apply(&Operation::configure(Box::new(cluster_config(&conf, 0))).at(at));
         for node in ["n1", "n2"] {
             let found =
                 GresFound { name: "gpu".into(), count: 2, has_devices: true, ..Default::default() };
@@ -60,12 +60,10 @@ impl Fixture {
                 ..Default::default()
             };
             let (node, facts) = (node.into(), Box::new(facts));
-            fixture.cluster.apply(&Command::NodeRegistered {
-                at,
-                node,
-                facts,
-                running: Vec::new(),
-            });
+            fixture.cluster.apply(
+                &Operation::NodeRegistered { node, facts, running: Vec::new(), features: None }
+                    .at(at),
+            );
         }
         fixture
     }
@@ -80,7 +78,7 @@ impl Fixture {
             JobSpec { uid: 7, user_name: Some("ann".into()), batch, ..JobSpec::default() };
         spec.requests.tres_per_node = Some(format!("gres/gpu:{gpus}"));
         change(&mut spec);
-        let command = Command::Submit { at: self.now(), key: None, by: ROOT, spec: Box::new(spec) };
+        let command = Operation::submit(None, ROOT, Box::new(spec)).at(self.now());
         let reply = self.cluster.apply(&command).reply;
         let Reply::Submitted { job, .. } = reply else { panic!("{reply:?}") };
         self.settle();
@@ -92,7 +90,7 @@ impl Fixture {
         let at = self.now();
         for order in self.cluster.outstanding().collect::<Vec<_>>() {
             if let Order::Terminate { job, attempt, node, .. } = order {
-                self.cluster.apply(&Command::EpilogComplete { at, job, attempt, node, rc: 0 });
+                self.cluster.apply(&Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at));
             }
         }
         let snapshot = flurm_sched::Snapshot::of(&self.cluster, at);

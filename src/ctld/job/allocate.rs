@@ -1,9 +1,8 @@
 //! Allocation requests from salloc and srun: create, query and release.
 
 use flurm_base::slurm::signal::SIGKILL;
-use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::{
-    AllocClient, Cluster, Command, Errno, Job, JobBase, JobFlags, MEMORY_SET, Reason,
+    AllocClient, Cluster, Errno, Job, JobBase, JobFlags, MEMORY_SET, Operation, Reason,
 };
 use flurm_wire::messages::{CompleteJobAllocation, ReturnCode, SrunTimeout};
 use flurm_wire::records::{Allocation, JobDesc};
@@ -36,7 +35,8 @@ pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused
     let by = caller.actor(settings);
     let immediate = spec.immediate;
     let client = Box::new(client_of(request, desc));
-    let command = Command::Allocate { at: now, key: request.key, by, spec, client };
+    let command =
+        Operation::Allocate { key: request.key, by, spec, client, clusters: None }.at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Allocated { immediate }))
 }
 
@@ -98,15 +98,15 @@ pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refuse
 pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Decision, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let job = job_to_report(caller, cluster, end.job.0.job_id)?;
-    let is_cancellable = job.base != JobBase::Pending && job.making_room.is_none();
+    let is_cancellable = job.base != JobBase::Pending && job.preempt_grace.is_none();
     let has_ended = job.base.is_terminal();
     let (job, by) = (job.id, caller.actor(cluster.settings()));
     // A client that was interrupted, or the child that outlives a killed srun, sends no status.
     let command = match end.job_rc {
-        status if has_ended => Command::AllocationOver { at: now, job, by, status },
-        NO_VAL if is_cancellable => Command::Kill { at: now, job, by, signal: SIGKILL, flags: 0 },
-        NO_VAL => Command::AllocationOver { at: now, job, by, status: 0 },
-        status => Command::AllocationOver { at: now, job, by, status },
+        status if has_ended => Operation::AllocationOver { job, by, status }.at(now),
+        NO_VAL if is_cancellable => Operation::Kill { job, by, signal: SIGKILL, flags: 0 }.at(now),
+        NO_VAL => Operation::AllocationOver { job, by, status: 0 }.at(now),
+        status => Operation::AllocationOver { job, by, status }.at(now),
     };
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
@@ -185,7 +185,7 @@ impl ViewContext<'_> {
             user_name: spec.user_name.clone(),
             ..Allocation::default()
         };
-        remote::mark(&mut allocation, spec.requests.bitflags & REMOTE_CLIENT != 0, self.cluster);
+        remote::mark(&mut allocation, spec.requests.has_remote_client, self.cluster);
         allocation
     }
 }

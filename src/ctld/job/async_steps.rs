@@ -2,9 +2,7 @@
 
 use flurm_base::slurm::EAGAIN;
 use flurm_model::shape::task::Variables;
-use flurm_model::{
-    AsyncChange, CLUSTER_VERSION_DETAILS, Cluster, Errno, Job, Step, StepLaunch, step_flags,
-};
+use flurm_model::{AsyncChange, Cluster, Errno, Job, Operation, Step, StepLaunch, step_flags};
 use flurm_wire::messages::StepsDrainedSubscribe;
 use flurm_wire::records::{Credential, LaunchParams, LaunchTasks, NodeTasks, StepCreate};
 use flurm_wire::{NO_VAL, NO_VAL16, Reader, Release, StepId, Wire, Writer};
@@ -28,7 +26,6 @@ pub(crate) fn step_launch(
     job: &Job,
     msg: &StepCreate,
 ) -> Result<StepLaunch, Refused> {
-    cluster.require_version(CLUSTER_VERSION_DETAILS, "--async")?;
     let invalid = |text: &str| Refused::because(Errno::InvalidFeature.number(), text);
     if !cluster.has_step_manager(job) {
         return Err(invalid(
@@ -64,14 +61,14 @@ fn mpi_plugin_id(params: &LaunchParams) -> Option<u32> {
 /// Handles the request of swait, which the job's node has authorized and relayed.
 pub(crate) fn subscribe(rpc: Rpc<'_>, msg: &StepsDrainedSubscribe) -> Result<Decision, Refused> {
     let Rpc { cluster, now, .. } = rpc;
-    cluster.require_version(CLUSTER_VERSION_DETAILS, "swait")?;
     let job = cluster.job(flurm_base::JobId(msg.step_id.job_id)).ok_or(Errno::InvalidJobId)?.id;
     let host = msg.host.clone().filter(|host| !host.is_empty() && msg.port != 0);
     let client = (host.ok_or(Errno::InvalidNodeName)?, msg.port);
     Ok(if cluster.are_steps_drained(job) {
         Decision::Reply(code(flurm_wire::Errno::ESLURM_STEPS_DRAINED.0))
     } else if cluster.has_room_for_subscriber(job) {
-        let command = AsyncChange::Subscribe(job, client).command(now);
+        let command =
+            Operation::OfAsyncSteps { change: AsyncChange::Subscribe(job, client) }.at(now);
         Decision::Propose(Box::new(command), ReplyKind::Code)
     } else {
         Decision::Reply(code(EAGAIN))

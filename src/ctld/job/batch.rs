@@ -1,6 +1,6 @@
 //! sbatch and `scontrol write batch_script`.
 
-use flurm_model::{Cluster, Command};
+use flurm_model::{Cluster, Operation};
 use flurm_wire::messages::BatchScript;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, Message};
@@ -19,7 +19,7 @@ pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> 
     crate::plugins::burst_buffer::parse_request(desc, &mut spec, settings)?;
     admit(request, desc, &mut spec, cluster)?;
     let by = caller.actor(settings);
-    let command = Command::Submit { at: now, key: request.key, by, spec };
+    let command = Operation::submit(request.key, by, spec).at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
 }
 

@@ -2,9 +2,7 @@
 
 use std::borrow::Cow;
 
-use flurm_model::{
-    Cluster, Constraint, EXTRA_TERMS_MAX, Errno, ExtraConstraint, JobSpec, prolog_flags,
-};
+use flurm_model::{Cluster, Constraint, EXTRA_TERMS_MAX, Errno, ExtraConstraint, JobSpec};
 
 use crate::refused::Refused;
 
@@ -85,5 +83,5 @@ pub(crate) fn as_validated<'s>(cluster: &Cluster, spec: &'s JobSpec) -> Cow<'s, 
 }
 
 fn validates_prefer(cluster: &Cluster) -> bool {
-    !cluster.settings().programs.has(prolog_flags::IGNORE_PREFER_VALIDATION)
+    !cluster.settings().programs.ignores_prefer_validation
 }

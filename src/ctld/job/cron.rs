@@ -1,6 +1,6 @@
 //! `scrontab`: a user's crontab and its jobs (`crontab.c`, `cron.c`).
 
-use flurm_model::{Cluster, Command, Cron, Errno, JobSpec, Reply};
+use flurm_model::{Cluster, Cron, Errno, JobSpec, Operation, Reply};
 use flurm_wire::messages::{CrontabRequest, CrontabResponse, CrontabUpdate, CrontabUpdateResponse};
 use flurm_wire::records::{CronEntry, JobDesc};
 use flurm_wire::{Bits, Errno as WireErrno, Message};
@@ -57,7 +57,7 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Decision, Refused
         }
     }
     let (by, uid, text) = (caller.actor(settings), msg.uid, msg.crontab.clone());
-    let command = Command::SetCrontab { at: now, by, uid, text, specs };
+    let command = Operation::SetCrontab { by, uid, text, specs }.at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Crontab))
 }
 

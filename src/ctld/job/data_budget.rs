@@ -4,7 +4,7 @@
 //! Every controller holds all job data. The check precedes the proposal, so requests that
 //! are decided at the same time can exceed a limit by their own size.
 
-use flurm_model::{Cluster, Command, DataGrowth, Errno};
+use flurm_model::{Cluster, Command, DataGrowth, Errno, Operation};
 use flurm_wire::Message;
 
 use crate::Action;
@@ -58,8 +58,8 @@ impl Budget<'_> {
     fn refusal(mut self, commands: &[Box<Command>]) -> Option<Message> {
         commands.iter().find_map(|command| {
             let refused = self.charge(command).err()?;
-            Some(match **command {
-                Command::SetCrontab { .. } => cron::refused((0, 0), &refused),
+            Some(match command.operation {
+                Operation::SetCrontab { .. } => cron::refused((0, 0), &refused),
                 _ => refused.message(),
             })
         })
@@ -139,7 +139,7 @@ mod tests {
         config.settings.admission.user_job_data_bytes = Some(MB);
         config.settings.admission.job_data_bytes = Some(2 * MB);
         let mut cluster = crate::test_support::new_cluster();
-        cluster.apply(&Command::Configure { at: AT, config: Box::new(config) });
+        cluster.apply(&Operation::configure(Box::new(config)).at(AT));
         cluster
     }
 
@@ -151,11 +151,11 @@ mod tests {
 
     fn submit(uid: u32, letter: &str, key: u8) -> Command {
         let (key, spec) = (Some(RequestKey([key; 16])), Box::new(spec(uid, letter)));
-        Command::Submit { at: AT, key, by: BY, spec }
+        Operation::submit(key, BY, spec).at(AT)
     }
 
     fn update(changes: JobChanges) -> Command {
-        Command::Update { at: AT, job: JobId(1), by: BY, changes: Box::new(changes) }
+        Operation::update(JobId(1), BY, Box::new(changes)).at(AT)
     }
 
     fn comment(bytes: usize) -> Command {
@@ -193,9 +193,10 @@ mod tests {
         let mut cluster = cluster();
         cluster.apply(&submit(1, "a", 1));
         let specs = vec![spec(1, "b")];
-        let het = Command::SubmitHet { at: AT, key: None, by: BY, specs, client: None };
+        let het = Operation::SubmitHet { key: None, by: BY, specs, client: None, submit_key: None }
+            .at(AT);
         let text = Some("#".repeat(300 << 10));
-        let crontab = Command::SetCrontab { at: AT, by: BY, uid: 1, text, specs: Vec::new() };
+        let crontab = Operation::SetCrontab { by: BY, uid: 1, text, specs: Vec::new() }.at(AT);
         for command in [het, crontab, comment(300 << 10)] {
             assert!(request(&mut cluster, command).unwrap_err().contains("MaxUserJobDataMB"));
         }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use flurm_model::{
-    CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, Command, Errno, JobSpec, LimitUsage,
-    NodeConf, PartitionConf, Reason, Refusal, annotation, values,
+    Cluster, Command, Errno, JobSpec, LimitUsage, NodeConf, Operation, PartitionConf, Reason,
+    Refusal,
 };
 use flurm_wire::{Errno as WireErrno, Message};
 
@@ -24,18 +24,18 @@ pub(crate) fn refuse_infeasible(
     kind: &mut ReplyKind,
     cluster: &Cluster,
 ) -> Option<Message> {
-    let leaves_record = !matches!(command, Command::SubmitHet { .. })
-        && cluster.federation().is_none()
-        && cluster.version() >= CLUSTER_VERSION_LIMITS;
-    let (at, key, specs): (_, _, &mut [JobSpec]) = match command {
-        Command::Submit { at, key, spec, .. } | Command::Allocate { at, key, spec, .. } => {
-            (at, key, std::slice::from_mut(&mut **spec))
+    let leaves_record = !matches!(&command.operation, Operation::SubmitHet { .. })
+        && cluster.federation().is_none();
+    let at = command.at;
+    let (key, specs): (_, &mut [JobSpec]) = match &mut command.operation {
+        Operation::Submit { key, spec, .. } | Operation::Allocate { key, spec, .. } => {
+            (key, std::slice::from_mut(&mut **spec))
         }
-        Command::SubmitHet { at, key, specs, .. } => (at, key, specs),
-        Command::SetCrontab { at, specs, .. } => {
+        Operation::SubmitHet { key, specs, .. } => (key, specs),
+        Operation::SetCrontab { specs, .. } => {
             return specs.iter().find_map(|spec| {
                 let lines = spec.cron.as_ref().map_or((0, 0), |cron| cron.lines);
-                Some(crate::job::cron::refused(lines, &infeasible(cluster, spec, *at)?.into()))
+                Some(crate::job::cron::refused(lines, &infeasible(cluster, spec, at)?.into()))
             });
         }
         _ => return None,
@@ -44,10 +44,10 @@ pub(crate) fn refuse_infeasible(
         return None;
     }
     for spec in specs {
-        match test(cluster, spec, *at) {
+        match test(cluster, spec, at) {
             Ok(reason) if leaves_record && *kind == ReplyKind::Submitted => {
-                *kind =
-                    warning(reason).map_or(ReplyKind::Submitted, |errno| ReplyKind::But(errno.0));
+                *kind = warning(reason)
+                    .map_or(ReplyKind::Submitted, |errno| ReplyKind::Warning(errno.0));
             }
             Ok(_) => {}
             Err(refusal) if leaves_record && spec.reject(&refusal) => {}
@@ -72,7 +72,7 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
     if matches!(count, Ok(Some(1))) && is_plain && (!is_small || cluster.associations().is_empty())
     {
         // The common case on the submit path: the full test could only change `NumNodes`.
-        note_node_count(cluster, spec, 1);
+        note_node_count(spec, 1);
         return Ok(Reason::None);
     }
     let resolved = match cluster.would_accept(at, spec) {
@@ -81,7 +81,7 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
             return Err(earlier);
         }
         Err(earlier) if earlier.errno == Errno::RequestedPartConfigUnavailable => {
-            spec.requests.mark::<annotation::Unselected>(true);
+            spec.requests.details.set_unselected(true);
             return Err(earlier);
         }
         Err(_) => return Ok(Reason::None),
@@ -114,15 +114,12 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
     };
     let trial = cluster.test_submission(at, &resolved, &usage, &select);
     if let Some(nodes) = trial.nodes.or(count.ok().flatten()) {
-        note_node_count(cluster, spec, nodes);
+        note_node_count(spec, nodes);
     }
-    if cluster.version() >= CLUSTER_VERSION_LIMITS {
-        let is_sorted = spec.partitions.len() > 1 && trial.verdict == Ok(Reason::None);
-        spec.requests.mark::<annotation::Unselected>(trial.nodes.is_none());
-        spec.requests
-            .set::<annotation::LastTried>(has_choices.then_some(values::Target(&trial.target)));
-        spec.requests.mark::<annotation::SortedPartitions>(is_sorted);
-    }
+    let is_sorted = spec.partitions.len() > 1 && trial.verdict == Ok(Reason::None);
+    spec.requests.details.set_unselected(trial.nodes.is_none());
+    spec.requests.details.set_last_tried(has_choices.then(|| trial.target.to_string()));
+    spec.requests.details.set_sorted_partitions(is_sorted);
     trial.verdict
 }
 
@@ -153,12 +150,12 @@ fn with_missing_resource(
     refusal
 }
 
-fn note_node_count(cluster: &Cluster, spec: &mut JobSpec, nodes: usize) {
+fn note_node_count(spec: &mut JobSpec, nodes: usize) {
     let size = &spec.size;
     let is_obvious = size.nodes_max == Some(size.nodes_min)
         || nodes == 1 && size.cpus_min == 1 && spec.requests.tres_per_job.is_none();
-    if !is_obvious && cluster.version() >= CLUSTER_VERSION_SHAPES {
-        spec.requests.set::<annotation::NodeEstimate>(nodes.try_into().ok());
+    if !is_obvious {
+        spec.requests.details.set_node_estimate(nodes.try_into().ok());
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flurm_model::{Command, Errno, Job, JobSpec, Mail, Memory, NodeName, TaskSet};
+use flurm_model::{Errno, Job, JobSpec, Mail, Memory, NodeName, Operation, TaskSet};
 use flurm_wire::records::{Allocation, AllocationList, JobDescList, JobInfo};
 use flurm_wire::{Errno as WireErrno, Message, StepId};
 
@@ -68,7 +68,8 @@ pub(crate) fn submit(
         false => (None, ReplyKind::Submitted),
     };
     let by = request.identity.actor(cluster.settings());
-    let command = Command::SubmitHet { at: now, key: request.key, by, specs, client };
+    let command =
+        Operation::SubmitHet { key: request.key, by, specs, client, submit_key: None }.at(now);
     Ok(Decision::Propose(Box::new(command), kind))
 }
 

@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use flurm_base::JobId;
 use flurm_base::slurm::EAGAIN;
 use flurm_base::slurm::signal::{SIGKILL, SIGNAL_MAX};
-use flurm_model::{
-    Addition, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Job, JobBase, JobChanges, Reply,
-    TaskAct,
-};
+use flurm_model::{Command, Errno, Job, JobBase, JobChanges, Operation, Reply, TaskAct};
 use flurm_wire::messages::{
     JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep, kill_flags,
 };
@@ -42,20 +39,16 @@ pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, Ref
 
 /// Cancels or signals a step.
 pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, Refused> {
-    let Rpc { caller, cluster, now, .. } = rpc;
+    let Rpc { caller, cluster, .. } = rpc;
     let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
-    let mut commands = match crate::job::steps::signal(job, kill, cluster, now)? {
+    let mut commands = match crate::job::steps::signal(rpc, job, kill)? {
         Some(mut commands) if kill.signal == SIGKILL => {
             let others = kill_step_in_components(rpc, job, kill)?;
             if !others.is_empty() && cluster.step(job.id, kill.step_id.number()).is_none() {
                 commands.clear();
             }
             commands.extend(others);
-            let killer = Addition::StepKiller(caller.actor(cluster.settings()).uid);
             commands
-                .into_iter()
-                .map(|command| command.with_optional(killer.clone(), cluster))
-                .collect()
         }
         Some(commands) => commands,
         None => vec![kill_command(rpc, job.id, kill)?],
@@ -74,15 +67,13 @@ fn kill_step_in_components(
     job: &Job,
     kill: &JobStepKill,
 ) -> Result<Vec<Command>, Refused> {
-    let Rpc { caller, cluster, now, .. } = rpc;
+    let Rpc { caller, cluster, .. } = rpc;
     let others =
         job.het.iter().filter(|_| !job.is_led()).flat_map(|het| het.members.iter().skip(1));
     let mut commands = Vec::new();
     for id in others.filter(|id| cluster.step(**id, kill.step_id.number()).is_some()) {
         let component = modifiable_job(caller, cluster, id.0, Errno::AccessDenied)?;
-        commands.extend(
-            crate::job::steps::signal(component, kill, cluster, now)?.into_iter().flatten(),
-        );
+        commands.extend(crate::job::steps::signal(rpc, component, kill)?.into_iter().flatten());
     }
     Ok(commands)
 }
@@ -91,7 +82,7 @@ fn kill_command(rpc: Rpc<'_>, job: JobId, kill: &JobStepKill) -> Result<Command,
     let Rpc { caller, cluster, now, .. } = rpc;
     check_signal(kill.signal)?;
     let by = caller.actor(cluster.settings());
-    Ok(Command::Kill { at: now, job, by, signal: kill.signal, flags: kill.flags })
+    Ok(Operation::Kill { job, by, signal: kill.signal, flags: kill.flags }.at(now))
 }
 
 fn check_signal(signal: u16) -> Result<(), Refused> {
@@ -159,25 +150,20 @@ pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Decision, Refus
         ids.push(id);
         commands.push(Box::new(found.command(now, by, act()).0));
     }
-    let mut all = comment_updates(kill, &commands, cluster)?;
-    all.extend(commands.into_iter().map(|command| match *command {
-        Command::Kill { job, .. } if cluster.job(job).is_some_and(Job::is_led) => {
-            Box::new(command.with_optional(Addition::Component, cluster))
+    let mut all = comment_updates(kill, &commands)?;
+    all.extend(commands.into_iter().map(|command| match command.operation {
+        Operation::Kill { job, by, signal, flags } if cluster.job(job).is_some_and(Job::is_led) => {
+            Box::new(Operation::KillComponent { job, by, signal, flags }.at(now))
         }
         _ => command,
     }));
-    Ok(Decision::ProposeMany(all, gather(kill, ids, refused, cluster)))
+    Ok(Decision::ProposeMany(all, gather(kill, ids, refused)))
 }
 
 /// The updates for `--admin-comment`. They precede `kills`, because a finished job accepts none.
 #[expect(clippy::vec_box, reason = "the type of `Decision::ProposeMany`")]
-fn comment_updates(
-    kill: &KillJobs,
-    kills: &[Box<Command>],
-    cluster: &Cluster,
-) -> Result<Vec<Box<Command>>, Refused> {
+fn comment_updates(kill: &KillJobs, kills: &[Box<Command>]) -> Result<Vec<Box<Command>>, Refused> {
     let Some(text) = &kill.admin_comment else { return Ok(Vec::new()) };
-    cluster.require_version(CLUSTER_VERSION_LIMITS, "--admin-comment")?;
     if text.len() > ADMIN_COMMENT_BYTES_MAX {
         let text = format!("--admin-comment may have at most {ADMIN_COMMENT_BYTES_MAX} bytes");
         return Err(Refused::because(Errno::NotSupported.number(), text));
@@ -185,15 +171,15 @@ fn comment_updates(
     let changes =
         Box::new(JobChanges { admin_comment: Some(text.clone()), ..JobChanges::default() });
     let updates = kills.iter().filter_map(|kill| {
-        let (found, at, by) = match &**kill {
-            Command::Kill { at, job, by, .. } => (Found::Job(*job), at, by),
-            Command::OfHet { at, leader, by, .. } => (Found::Het(*leader), at, by),
-            Command::OfTasks { at, array, tasks, by, .. } => {
-                (Found::Tasks(*array, tasks.clone()), at, by)
+        let (found, by) = match &kill.operation {
+            Operation::Kill { job, by, .. } => (Found::Job(*job), by),
+            Operation::OfHet { leader, by, .. } => (Found::Het(*leader), by),
+            Operation::OfTasks { array, tasks, by, .. } => {
+                (Found::Tasks(*array, tasks.clone()), by)
             }
             _ => return None,
         };
-        Some(Box::new(found.command(*at, *by, TaskAct::Update(changes.clone())).0))
+        Some(Box::new(found.command(kill.at, *by, TaskAct::Update(changes.clone())).0))
     });
     Ok(updates.collect())
 }
@@ -206,14 +192,8 @@ fn mismatch(job: &Job) -> (JobId, u32) {
     }
 }
 
-fn gather(
-    kill: &KillJobs,
-    jobs: Vec<JobId>,
-    refused: Vec<(JobId, u32)>,
-    cluster: &Cluster,
-) -> Gather {
-    let is_quiet = kill.flags & kill_flags::VERBOSE == 0;
-    if is_quiet && cluster.version() >= CLUSTER_VERSION_LIMITS {
+fn gather(kill: &KillJobs, jobs: Vec<JobId>, refused: Vec<(JobId, u32)>) -> Gather {
+    if kill.flags & kill_flags::VERBOSE == 0 {
         Gather::KillErrors { jobs, refused }
     } else if refused.is_empty() {
         Gather::Killed(jobs)

@@ -4,7 +4,6 @@
 //! them (`set_remote_working_response`). This module marks such an allocation with the cluster's
 //! name, and the controller that sends it adds the addresses.
 
-use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::{Cluster, JobSpec, NodeName};
 use flurm_wire::records::{Allocation, JobDesc};
 use flurm_wire::{Message, dbd};
@@ -19,7 +18,7 @@ fn is_other(name: Option<&str>, cluster: &Cluster) -> bool {
 /// Notes in `spec` whether the allocation request `desc` comes from another cluster.
 pub(crate) fn note_origin(spec: &mut JobSpec, desc: &JobDesc, cluster: &Cluster) {
     if is_other(desc.origin_cluster.as_deref(), cluster) {
-        spec.requests.bitflags |= REMOTE_CLIENT;
+        spec.requests.has_remote_client = true;
     }
 }
 
@@ -66,7 +65,7 @@ pub fn node_endpoints(allocation: &Allocation, cluster: &Cluster) -> Vec<Option<
 #[cfg(test)]
 mod tests {
     use flurm_base::Time;
-    use flurm_model::Command;
+    use flurm_model::Operation;
 
     use super::*;
 
@@ -76,18 +75,18 @@ mod tests {
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
         let (mut cluster, config) =
             (crate::test_support::new_cluster(), crate::cluster_config(&conf, 0));
-        cluster.apply(&Command::Configure { at: Time(1), config: Box::new(config) });
+        cluster.apply(&Operation::configure(Box::new(config)).at(Time(1)));
         cluster
     }
 
     #[test]
     fn only_a_request_from_another_cluster_is_remote() {
         let cluster = cluster();
-        for (origin, bits) in [(None, 0), (Some("Here"), 0), (Some("far"), REMOTE_CLIENT)] {
+        for (origin, is_remote) in [(None, false), (Some("Here"), false), (Some("far"), true)] {
             let desc = JobDesc { origin_cluster: origin.map(Into::into), ..JobDesc::default() };
             let mut spec = JobSpec::default();
             note_origin(&mut spec, &desc, &cluster);
-            assert_eq!(spec.requests.bitflags, bits, "{origin:?}");
+            assert_eq!(spec.requests.has_remote_client, is_remote, "{origin:?}");
         }
     }
 

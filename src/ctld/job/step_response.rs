@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::Span;
-use flurm_model::{Allocation, Job, NodeAllocation, Step, step_flags};
+use flurm_model::{Allocation, Job, NodeAllocation, Step};
 use flurm_wire::launch_fields::{ATTEMPT_MARK, mixed_aliases, task_cpus_aliases};
 use flurm_wire::records::{
     Credential, CredentialBody, Runs, SbcastBody, StepCreated, StepLayout, SwitchJobInfo,
@@ -52,7 +52,7 @@ impl ViewContext<'_> {
         let known = step.parts.iter().filter_map(|part| self.cluster.node(&part.node));
         let mut aliases: Vec<String> = known.filter_map(crate::node::addresses::alias).collect();
         let is_mixed = crate::slurmd::is_among(self.cluster, step.parts.iter().map(|it| &it.node));
-        if step.spec.has(step_flags::IMPLIED_CPUS) && !is_mixed {
+        if step.spec.has_implied_cpus && !is_mixed {
             aliases.extend(task_cpus_aliases(self.implied_cpus(job, step)));
         }
         let is_leased = job.lease().is_some();

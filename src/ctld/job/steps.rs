@@ -3,7 +3,7 @@
 pub(crate) use flurm_base::slurm::job_state::RUNNING;
 use flurm_base::slurm::signal::SIGNAL_MAX;
 use flurm_base::{AttemptId, Time};
-use flurm_model::{AskedTres, Cluster, Command, Errno, Job, JobBase, Limit, NodeName, Step};
+use flurm_model::{AskedTres, Command, Errno, Job, JobBase, Limit, NodeName, Operation, Step};
 use flurm_wire::messages::{JobStepKill, StepComplete, UpdateStep};
 use flurm_wire::records::{StepInfo, StepInfoMsg, StepLayoutAnswer};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP};
@@ -33,14 +33,15 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Decision, Ref
         return Ok(Decision::Reply(crate::request::code(0)));
     }
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
-    let command = Command::StepPartEnded {
-        at: now,
+    let command = Operation::StepPartEnded {
         job: job.id,
         attempt,
         step: step.number(),
         range: (end.range_first, end.range_last),
         status: end.step_rc,
-    };
+        usage: None,
+    }
+    .at(now);
     let command = crate::accounting::usage::with_usage(command, end.jobacct.as_ref(), cluster);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
@@ -57,7 +58,7 @@ pub(crate) fn update(rpc: Rpc<'_>, change: &UpdateStep) -> Result<Decision, Refu
         ));
     };
     let step = number(change.step_id.step_id);
-    let command = Command::UpdateStep { at: now, job, step, time_limit };
+    let command = Operation::UpdateStep { job, step, time_limit }.at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 
@@ -77,11 +78,11 @@ pub(crate) fn layout(
 /// Builds the commands that signal each component of a step; `None` if the target is the whole job
 /// or its batch script.
 pub(crate) fn signal(
+    rpc: Rpc<'_>,
     job: &Job,
     kill: &JobStepKill,
-    cluster: &Cluster,
-    now: Time,
 ) -> Result<Option<Vec<Command>>, Refused> {
+    let Rpc { caller, cluster, now, .. } = rpc;
     let step = kill.step_id.step_id;
     if step == BATCH_STEP || step == NO_VAL {
         return Ok(None);
@@ -99,7 +100,9 @@ pub(crate) fn signal(
     if steps.is_empty() {
         steps.push(kill.step_id.number());
     }
-    let command = |step| Command::SignalStep { at: now, job: job.id, step, signal, flags };
+    let killer = (signal == flurm_base::slurm::signal::SIGKILL)
+        .then(|| caller.actor(cluster.settings()).uid);
+    let command = |step| Operation::SignalStep { job: job.id, step, signal, flags, killer }.at(now);
     Ok(Some(steps.into_iter().map(command).collect()))
 }
 
@@ -300,7 +303,7 @@ impl ViewContext<'_> {
     }
 
     /// The batch script as a step.
-    pub(crate) fn batch_step(&self, job: &Job) -> Option<StepInfo> {
+    pub fn batch_step(&self, job: &Job) -> Option<StepInfo> {
         let share = job.allocation.as_ref()?.shares.first()?;
         let start = job.start?;
         Some(StepInfo {

@@ -13,9 +13,8 @@ pub(crate) use flurm_base::slurm::NICE_OFFSET;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::request::{self};
 use flurm_model::{
-    ArrayRequest, Batch, Errno, JobSpec, Limit, Mail, Memory, NODES_ARE_CANDIDATES, NodeName,
-    OpenMode, PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning, annotation,
-    values,
+    ArrayRequest, Batch, Errno, JobSpec, Limit, Mail, Memory, NodeName, OpenMode, PartitionName,
+    Requests, Sharing, Size, Streams, TaskSet, Warning,
 };
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
@@ -98,13 +97,13 @@ fn job(
     let mut requests = if batch.is_some() { stored::read(desc) } else { allocation_requests(desc) };
     requests.reserve(desc.reservation.as_deref());
     let hosts = task_hosts(desc, submitter, &nodes_required)?;
-    requests.set::<annotation::TaskHosts>(hosts.map(values::Hosts));
+    requests.details.set_task_hosts(hosts.map(str::to_owned));
     let counts = crate::options::values::node_counts(desc)?;
-    requests.set::<annotation::NodeCounts>(counts.as_deref().map(values::Counts));
+    requests.details.set_node_counts(counts);
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;
-    requests.bitflags |= nodelist_flag(desc, submitter, &nodes_required);
+    requests.are_nodes_candidates = names_candidates(desc, submitter, &nodes_required);
     bound_nodes_by_tasks(desc, submitter, &mut size);
     request::resolve(&requests, &mut size)?;
     let spec = JobSpec {
@@ -161,8 +160,8 @@ fn job(
 fn allocation_requests(desc: &JobDesc) -> Requests {
     let mut requests =
         Requests { spank_environment: strings(&desc.spank_job_env), ..stored::read(desc) };
-    requests.clear_annotations();
-    requests.set::<annotation::Command>(desc.argv.first().map(|it| clipped(it)).as_deref());
+    requests.clear_details();
+    requests.details.set_command(desc.argv.first().map(|it| clipped(it).into_owned()));
     requests
 }
 
@@ -222,10 +221,10 @@ fn task_hosts<'d>(
 }
 
 /// Since 23.02, a `--nodelist` with more nodes than the job needs names candidates.
-fn nodelist_flag(desc: &JobDesc, submitter: &Submitter<'_>, named: &[NodeName]) -> u64 {
+fn names_candidates(desc: &JobDesc, submitter: &Submitter<'_>, named: &[NodeName]) -> bool {
     let is_longer = number(desc.min_nodes).is_some_and(|least| named.len() > least as usize);
     let is_new = submitter.client_release >= flurm_wire::Release::V23_02.version();
-    if is_longer && is_new { NODES_ARE_CANDIDATES } else { 0 }
+    is_longer && is_new
 }
 
 /// `--reboot`.
@@ -451,7 +450,7 @@ pub(crate) fn text(value: &Option<impl Deref<Target = str>>) -> Option<String> {
 }
 
 /// Returns the value unless it is `NO_VAL`.
-pub(crate) fn number(value: u32) -> Option<u32> {
+pub fn number(value: u32) -> Option<u32> {
     (value != NO_VAL).then_some(value)
 }
 
@@ -475,6 +474,6 @@ pub(crate) fn limit(value: u32) -> Option<Limit> {
 }
 
 /// Decodes a timestamp; `None` if unset.
-pub(crate) fn time(value: UnixTime) -> Option<Time> {
+pub fn time(value: UnixTime) -> Option<Time> {
     (value.0 != 0 && value.0 != i64::from(NO_VAL)).then(|| Time::from_secs(value.0))
 }

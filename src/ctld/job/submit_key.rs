@@ -1,6 +1,6 @@
 //! Reads `SLURM_SUBMIT_KEY` from a submission, and takes the digests by which a repetition is recognized.
 
-use flurm_model::{CLUSTER_VERSION_DETAILS, Errno, SubmitKey};
+use flurm_model::{Errno, SubmitKey};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Message, Release, Text, UnixTime};
 use sha2::{Digest, Sha256};
@@ -49,12 +49,8 @@ pub(crate) fn key_in(entry: &str) -> Option<&str> {
 /// Returns the key that `sender` has attached to a batch job or hetjob.
 ///
 /// # Errors
-/// The key is empty, or the cluster version cannot store it.
-pub fn submit_key(
-    sender: u32,
-    message: &Message,
-    cluster_version: u8,
-) -> Result<Option<SubmitKey>, Refused> {
+/// The key is empty.
+pub fn submit_key(sender: u32, message: &Message) -> Result<Option<SubmitKey>, Refused> {
     let components = match message {
         Message::RequestSubmitBatchJob(desc) => std::slice::from_ref(&**desc),
         Message::RequestSubmitBatchHetJob(list) => &list.components[..],
@@ -64,17 +60,9 @@ pub fn submit_key(
     let Some(key) = environment.iter().rev().find_map(|entry| key_in(entry)) else {
         return Ok(None);
     };
-    let refuse = |errno: Errno, problem| {
-        Err(Refused::because(errno.number(), format!("{} {problem}", SubmitKey::VARIABLE)))
-    };
     if key.is_empty() {
-        return refuse(Errno::NotSupported, "is empty; give it a value, or unset it");
-    }
-    if cluster_version < CLUSTER_VERSION_DETAILS {
-        return refuse(
-            Errno::NotSupported,
-            "needs the upgrade to be finished; see `flurm upgrade finalize`",
-        );
+        let text = format!("{} is empty; give it a value, or unset it", SubmitKey::VARIABLE);
+        return Err(Refused::because(Errno::NotSupported.number(), text));
     }
     let is_of_job = |entry: &&Text| !SESSION_VARIABLES.iter().any(|it| entry.starts_with(it));
     let mut variables: Vec<&str> = environment.iter().filter(is_of_job).map(|it| &**it).collect();
@@ -120,7 +108,7 @@ mod tests {
         let mut desc = JobDesc { environment, script, submit_line, ..JobDesc::default() };
         desc.begin_time = UnixTime(1_000);
         change(&mut desc);
-        submit_key(7, &Message::RequestSubmitBatchJob(Box::new(desc)), CLUSTER_VERSION_DETAILS)
+        submit_key(7, &Message::RequestSubmitBatchJob(Box::new(desc)))
     }
 
     #[test]

@@ -8,7 +8,7 @@ use flurm_model::{Errno, TaskAct};
 use flurm_wire::messages::{Suspend, SuspendProcesses};
 use flurm_wire::{JobRef, NO_VAL16, Release, StepId};
 
-use crate::access::job::modifiable_target;
+use crate::access::job::coordinates_all;
 use crate::job::target::Target;
 use crate::refused::Refused;
 use crate::request::{Decision, Rpc};
@@ -18,7 +18,7 @@ const SUSPEND_JOB: u16 = 0;
 /// Operation code to resume.
 const RESUME_JOB: u16 = 1;
 
-/// Handles a suspend or resume request. Since Slurm 26.05, the owner may send it too.
+/// Handles a suspend or resume request, which is not for the job's owner (scontrol(1)).
 pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Decision, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
@@ -27,9 +27,11 @@ pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Decision, Refused> {
         Some(text) => Target::parse(text, settings.array_size_max())?,
         None => Target::of(msg.job.0),
     };
-    let (found, job) = modifiable_target(caller, cluster, &target)
-        .map_err(|refused| for_release(refused, request.release))?;
-    crate::upgrade::kept::check_suspend(cluster, caller, job)?;
+    let (found, job) =
+        target.find(cluster).map_err(|refused| for_release(refused, request.release))?;
+    if !caller.is_operator(settings) && !coordinates_all(caller, cluster, &found, job) {
+        return Err(Errno::AccessDenied.into());
+    }
     let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,

@@ -4,7 +4,9 @@
 //! scancel(1)).
 
 use flurm_base::{AttemptId, JobId, Time};
-use flurm_model::{Actor, Cluster, Command, Errno, Job, Reply, TaskAct, TaskOutcome, TaskSet};
+use flurm_model::{
+    Actor, Cluster, Command, Errno, Job, Operation, Reply, TaskAct, TaskOutcome, TaskSet,
+};
 use flurm_wire::messages::{JobArrayError, JobArrayErrors, ReturnCode};
 use flurm_wire::token::sluid_of;
 use flurm_wire::{Errno as WireErrno, Message, StepId};
@@ -14,7 +16,7 @@ use crate::request::ReplyKind;
 
 /// A parsed job ID expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Target {
+pub struct Target {
     job: JobId,
     tasks: Option<TaskSet>,
     /// The component of a heterogeneous job.
@@ -25,7 +27,7 @@ pub(crate) struct Target {
 
 /// A [`Target`] resolved against the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Found {
+pub enum Found {
     /// A job, or one array task named by its own job ID.
     Job(JobId),
     /// An array, or some of its tasks.
@@ -49,12 +51,12 @@ impl Target {
     }
 
     /// The job or array that the expression names.
-    pub(crate) fn job(&self) -> JobId {
+    pub fn job(&self) -> JobId {
         self.job
     }
 
     /// Parses an expression. Task IDs must be below `size_max`.
-    pub(crate) fn parse(text: &str, size_max: u32) -> Result<Self, Refused> {
+    pub fn parse(text: &str, size_max: u32) -> Result<Self, Refused> {
         let text = text.trim();
         let invalid = || Refused::from(Errno::InvalidJobId);
         let number = |text: &str| text.parse::<u32>().ok();
@@ -81,7 +83,7 @@ impl Target {
 
     /// Resolves the target. Also returns one of its jobs, for permission checks: all tasks of an
     /// array have the same owner.
-    pub(crate) fn find<'a>(&self, cluster: &'a Cluster) -> Result<(Found, &'a Job), Refused> {
+    pub fn find<'a>(&self, cluster: &'a Cluster) -> Result<(Found, &'a Job), Refused> {
         let invalid = || Refused::from(Errno::InvalidJobId);
         if let Some(attempt) = self.attempt {
             let job = cluster.job_of_attempt(attempt).ok_or_else(invalid)?;
@@ -155,23 +157,23 @@ impl Found {
                         ReplyKind::Tasks
                     }
                 };
-                (Command::OfTasks { at, by, array, tasks, act }, kind)
+                (Operation::OfTasks { by, array, tasks, act }.at(at), kind)
             }
             (Self::Het(leader), act)
             | (Self::First(leader), act @ (TaskAct::Kill { .. } | TaskAct::Requeue(_))) => {
-                (Command::OfHet { at, by, leader, act }, ReplyKind::Code)
+                (Operation::OfHet { by, leader, act }.at(at), ReplyKind::Code)
             }
             (Self::Job(job) | Self::First(job), TaskAct::Update(changes)) => {
-                (Command::Update { at, job, by, changes }, ReplyKind::Code)
+                (Operation::update(job, by, changes).at(at), ReplyKind::Code)
             }
             (Self::Job(job), TaskAct::Requeue(flags)) => {
-                (Command::Requeue { at, job, by, flags }, ReplyKind::Code)
+                (Operation::Requeue { job, by, flags }.at(at), ReplyKind::Code)
             }
             (Self::Job(job), TaskAct::Kill { signal, flags }) => {
-                (Command::Kill { at, job, by, signal, flags }, ReplyKind::Code)
+                (Operation::Kill { job, by, signal, flags }.at(at), ReplyKind::Code)
             }
             (Self::Job(job) | Self::First(job), TaskAct::Suspend { resume }) => {
-                (Command::Suspend { at, job, by, resume }, ReplyKind::Code)
+                (Operation::Suspend { job, by, resume }.at(at), ReplyKind::Code)
             }
         }
     }
@@ -193,7 +195,7 @@ pub(crate) fn tasks_reply(kind: &ReplyKind, reply: &Reply) -> Option<Message> {
         ReplyKind::ArrayKilled => numbers.filter(|number| *number != done).max().unwrap_or(0),
         ReplyKind::TasksKilled => numbers.max().unwrap_or(0),
         _ => {
-            let warning = if let ReplyKind::But(errno) = kind { *errno } else { 0 };
+            let warning = if let ReplyKind::Warning(errno) = kind { *errno } else { 0 };
             let result = |outcome: &TaskOutcome| {
                 (
                     outcome.tasks.clone(),

@@ -1,7 +1,7 @@
 //! `scontrol top`: moves jobs ahead of their owner's other jobs.
 
 use flurm_base::JobId;
-use flurm_model::{Cluster, Command, Errno, JobBase};
+use flurm_model::{Cluster, Errno, JobBase, Operation};
 use flurm_wire::messages::TopJob;
 
 use crate::job::target::{Found, Target};
@@ -32,7 +32,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, msg: &TopJob) -> Result<Decision, Refused> {
     if jobs.is_empty() {
         return Err(Errno::InvalidJobId.into());
     }
-    let command = Command::Top { at: now, by: caller.actor(settings), jobs };
+    let command = Operation::Top { by: caller.actor(settings), jobs }.at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 

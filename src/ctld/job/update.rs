@@ -2,8 +2,8 @@
 
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_model::{
-    CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Job, JobBase, JobChanges, NodeName,
-    PartitionName, PriorityChange, TaskAct, TresChanges, annotation,
+    Cluster, Errno, Job, JobBase, JobChanges, NodeName, Operation, PartitionName, PriorityChange,
+    TaskAct, TresChanges,
 };
 use flurm_wire::messages::kill_flags;
 use flurm_wire::records::JobDesc;
@@ -50,7 +50,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> 
         if reprioritized.is_some() || splits_despite(&refused, &found, cluster) {
             let nothing = TaskAct::Update(Box::default());
             let (command, _) = found.command(now, caller.actor(cluster.settings()), nothing);
-            return Ok(Decision::Propose(Box::new(command), ReplyKind::But(refused.errno)));
+            return Ok(Decision::Propose(Box::new(command), ReplyKind::Warning(refused.errno)));
         }
         let error = |job: &Job| update_error(rpc, desc, job, &refused);
         Ok(Decision::Reply(task_errors::reply(&found, job, cluster, error)))
@@ -60,8 +60,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> 
 /// Returns the one running job of an update, if even a refused update changes its priority.
 fn reprioritized<'a>(found: &Found, cluster: &'a Cluster) -> Option<&'a Job> {
     let rules = cluster.settings().priority.as_ref();
-    let is_stored = cluster.version() >= CLUSTER_VERSION_LIMITS;
-    rules.filter(|rules| is_stored && rules.has_weights())?;
+    rules.filter(|rules| rules.has_weights())?;
     let [(job, _)] = found.records(cluster)[..] else { return None };
     (job.base == JobBase::Running).then_some(job)
 }
@@ -99,18 +98,17 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
     if clears && job.base.is_terminal() && caller.is_operator(settings) {
         // Abandon data that could not be staged out, like `scancel --hurry`.
         let (by, flags) = (caller.actor(settings), kill_flags::HURRY);
-        let command = Command::Kill { at: now, job: job.id, by, signal: SIGKILL, flags };
+        let command = Operation::Kill { job: job.id, by, signal: SIGKILL, flags }.at(now);
         return Ok(Decision::Propose(Box::new(command), ReplyKind::Code));
     }
     if desc.clusters.is_some() && cluster.federated(job.id).is_none() {
         return Err(Errno::JobNotFederated.into());
     }
     let mut changes = Box::new(changes(desc, caller.level(settings))?);
-    add_node_counts(desc, &mut changes, cluster)?;
+    add_node_counts(desc, &mut changes)?;
     cluster.complete_license_names(&mut changes.licenses);
     super::constraint::check_extra(cluster, desc.extra.as_deref())?;
     if desc.bitflags & RESET_ACCRUE_TIME != 0 {
-        cluster.require_version(CLUSTER_VERSION_LIMITS, "ResetAccrueTime")?;
         changes.reset_accrual();
     }
     if let Some(names) = &mut changes.partitions {
@@ -119,7 +117,7 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
             super::choices::drop_closed(names, cluster);
             names.iter_mut().try_for_each(|name| follow_alternate(name, cluster))?;
         }
-        let is_shown_sorted = job.spec.requests.has::<annotation::SortedPartitions>();
+        let is_shown_sorted = job.details().has_sorted_partitions;
         if *names != job.partitions || is_shown_sorted {
             super::choices::sort_by_tier(names, cluster);
         }
@@ -143,19 +141,14 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
     }
     let warning = update_admission::warning(rpc, &found, &changes);
     let (command, kind) = found.command(now, by, TaskAct::Update(changes));
-    Ok(Decision::Propose(Box::new(command), warning.map_or(kind, ReplyKind::But)))
+    Ok(Decision::Propose(Box::new(command), warning.map_or(kind, ReplyKind::Warning)))
 }
 
-fn add_node_counts(
-    desc: &JobDesc,
-    changes: &mut JobChanges,
-    cluster: &Cluster,
-) -> Result<(), Refused> {
+fn add_node_counts(desc: &JobDesc, changes: &mut JobChanges) -> Result<(), Refused> {
     if changes.node_counts().is_some() {
         return Err(Errno::InvalidTres.into());
     }
     let Some(counts) = crate::options::values::node_counts(desc)? else { return Ok(()) };
-    cluster.require_version(CLUSTER_VERSION_LIMITS, "NumNodes with a list of counts")?;
     if changes.nodes.is_none_or(|(min, max)| max <= Some(min)) {
         let text = "a list of node counts needs their range";
         return Err(Refused::because(Errno::InvalidNodeCount.number(), text));

@@ -1,21 +1,19 @@
 //! Admission of `scontrol update job`.
 //!
 //! A move to another account, QOS or partition is validated here. A job that exceeds a limit after
-//! any other update stays pending. Below cluster version 22 it must pass the checks of a submission.
+//! any other update stays pending.
 
 use std::collections::BTreeMap;
 
 use flurm_base::JobId;
 use flurm_model::{
-    Errno, Job, JobBase, JobChanges, JobSpec, McsLabels, PriorityCalculator, PriorityChange,
-    Reason, enforce,
+    Errno, Job, JobBase, JobChanges, McsLabels, PriorityCalculator, PriorityChange, Reason, enforce,
 };
 use flurm_wire::Message;
 
 use crate::access::identity::Level;
 use crate::access::{self, AccessSubject};
 use crate::job::admission::check_frequency;
-use crate::job::feasibility::infeasible;
 use crate::job::target::Found;
 use crate::job::{constraint, update};
 use crate::refused::Refused;
@@ -37,12 +35,17 @@ pub(crate) fn validate(
     found: &Found,
     changes: &mut JobChanges,
 ) -> Result<(), Refused> {
-    let Rpc { caller, cluster, now, .. } = rpc;
+    let cluster = rpc.cluster;
     let selected = found.records(cluster);
-    let by = caller.actor(cluster.settings());
-    let is_older = cluster.version() < flurm_model::CLUSTER_VERSION_LIMITS;
-    for (job, _) in selected.iter().filter(|_| is_older && !by.privileged) {
-        check_operator_fields(job, changes)?;
+    let shrinks = |job: &Job| {
+        let nodes = job.allocation.as_ref().map_or(0, |it| it.shares.len());
+        let has_fewer = changes.nodes.is_some_and(|(least, _)| (least as usize) < nodes);
+        matches!(job.base, JobBase::Running | JobBase::Suspended)
+            && (has_fewer || changes.nodes_required.is_some())
+    };
+    if rpc.request.restrictions.forbids_shrinking && selected.iter().any(|(job, _)| shrinks(job)) {
+        let text = "SchedulerParameters=disable_job_shrink forbids shrinking a job";
+        return Err(Refused::because(flurm_wire::Errno::ESLURM_NOT_SUPPORTED.0, text));
     }
     if !changes.needs_admission() {
         return Ok(());
@@ -50,27 +53,12 @@ pub(crate) fn validate(
     if changes.moves_job() {
         validate_association(rpc, &selected, changes)?;
     }
-    if !is_older {
-        let is_checked = changes.features.is_some() || changes.memory.is_some();
-        return selected.iter().filter(|_| is_checked).try_for_each(|(job, _)| {
-            check_request(rpc, &job.updated_spec(changes), true, changes)
-        });
-    }
-    let mut previous = None;
-    for (job, _) in selected {
-        let spec = cluster.updated_request(job, changes)?;
-        // The tasks of an array rarely differ, and testing feasibility is expensive.
-        let key = Some((JobSpec { batch: None, ..spec.clone() }, job.base, job.time_limit_fixed));
-        if key == previous {
-            continue;
+    for (job, _) in &selected {
+        if changes.features.is_some() {
+            constraint::check_batch(&job.updated_spec(changes))?;
         }
-        previous = key;
-        cluster.validate_update(now, by, job, changes)?;
-        // A job that is not pending is checked too, as it may be requeued before the commit.
-        match check_request(rpc, &spec, by.privileged, changes) {
-            Err(refused) if job.base == JobBase::Pending => return Err(refused),
-            Err(_) if !job.only_shrinks(changes) => return Err(job.not_pending().into()),
-            _ => {}
+        if changes.memory.is_some() {
+            check_frequency(&job.updated_spec(changes), cluster, rpc.request.gather_s)?;
         }
     }
     Ok(())
@@ -111,38 +99,6 @@ pub(crate) fn warning(rpc: Rpc<'_>, found: &Found, changes: &JobChanges) -> Opti
         Reason::PartitionConfig | Reason::PartitionInactive | Reason::MaxMemPerLimit
     );
     is_unavailable.then_some(Errno::RequestedPartConfigUnavailable.number())
-}
-
-/// Refuses the changes that Slurm reserves for operators, although a user may submit such a job.
-fn check_operator_fields(job: &Job, changes: &JobChanges) -> Result<(), Refused> {
-    let reserved = changes.sharing.is_some()
-        || changes.tasks_per_node.is_some()
-        || changes.contiguous == Some(true);
-    match (reserved, job.base) {
-        (false, _) => Ok(()),
-        (true, JobBase::Pending) => Err(Errno::AccessDenied.into()),
-        (true, _) => Err(job.not_pending().into()),
-    }
-}
-
-/// Repeats those checks of a submission that are not the model's.
-fn check_request(
-    rpc: Rpc<'_>,
-    spec: &JobSpec,
-    may_be_infeasible: bool,
-    changes: &JobChanges,
-) -> Result<(), Refused> {
-    let Rpc { request, cluster, now, .. } = rpc;
-    if changes.features.is_some() {
-        constraint::check_batch(spec)?;
-    }
-    if changes.memory.is_some() {
-        check_frequency(spec, cluster, request.gather_s)?;
-    }
-    if changes.changes_resources() && !may_be_infeasible {
-        infeasible(cluster, spec, now).map_or(Ok(()), Err)?;
-    }
-    Ok(())
 }
 
 fn validate_association(

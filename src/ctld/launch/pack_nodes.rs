@@ -1,7 +1,7 @@
 //! `CR_Pack_Nodes`, which srun turns into `--distribution=Pack` but sbatch and salloc do not.
 
 use flurm_conf::Conf;
-use flurm_model::Command;
+use flurm_model::Operation;
 use flurm_model::shape::task::pack_by_default;
 
 use crate::Action;
@@ -14,11 +14,14 @@ pub fn with_pack_nodes(mut action: Action, conf: &Conf) -> Action {
     if conf.select_type_parameters & PACK_NODES != 0
         && let Action::Propose(command, _) = &mut action
     {
-        let command = command.as_mut();
-        if let Command::Submit { spec, .. } | Command::Allocate { spec, .. } = command {
+        if let Operation::Submit { spec, .. } | Operation::Allocate { spec, .. } =
+            &mut command.operation
+        {
             pack_by_default(spec);
         }
-        if let Command::SubmitHet { specs, .. } | Command::SetCrontab { specs, .. } = command {
+        if let Operation::SubmitHet { specs, .. } | Operation::SetCrontab { specs, .. } =
+            &mut command.operation
+        {
             specs.iter_mut().for_each(pack_by_default);
         }
     }

@@ -3,7 +3,7 @@
 //! Source: `launch_prolog`, `prolog_complete`.
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{Command, Job, JobBase, JobSpec, NodeName, Settings, prolog_flags};
+use flurm_model::{Job, JobBase, JobSpec, NodeName, Operation, Settings, prolog_flags};
 use flurm_wire::launch_fields::{CLIENT_ENTRY, TERM_ENTRY, mixed_aliases};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
@@ -60,7 +60,7 @@ impl ViewContext<'_> {
     }
 
     /// Builds the record of a running job's extern step, which exists with `PrologFlags=Contain`.
-    pub(crate) fn extern_step(&self, job: &Job) -> Option<StepInfo> {
+    pub fn extern_step(&self, job: &Job) -> Option<StepInfo> {
         let rules = self.cluster.settings().programs;
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
         let batch = self.batch_step(job);
@@ -101,7 +101,7 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Decision, R
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
     let node = NodeName::from(end.node_name.as_deref().unwrap_or(""));
     let errno = end.prolog_rc;
-    let command = Command::NodePrepared { at: now, job: job.id, attempt, node, errno };
+    let command = Operation::NodePrepared { job: job.id, attempt, node, errno }.at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 

@@ -33,7 +33,6 @@ use crate::job::sluid;
 use crate::refused::Refused;
 use crate::request::Request;
 use crate::view::context::ViewContext;
-use crate::view::explain::SHOW_FINDINGS;
 
 /// Most records of a listing that is built on an async worker: about half a millisecond.
 static INLINE_RECORDS_MAX: Knob<usize> = Knob::new("ctld.listing.inline_records_max", 128, 1, 128);
@@ -57,19 +56,19 @@ pub enum Effort {
 
 /// Whether [`build`] answers the request.
 pub fn is_listing(message: &Message) -> bool {
-    match message {
-        Message::RequestJobInfoSingle(query) => query.show_flags & SHOW_FINDINGS == 0,
+    matches!(
+        message,
         Message::RequestJobInfo(_)
-        | Message::RequestJobUserInfo(_)
-        | Message::RequestJobState(_)
-        | Message::RequestJobStepInfo(_)
-        | Message::RequestPriorityFactors(_)
-        | Message::RequestNodeInfo(_)
-        | Message::RequestNodeInfoSingle(_)
-        | Message::RequestPartitionInfo(_)
-        | Message::RequestReservationInfo(_) => true,
-        _ => false,
-    }
+            | Message::RequestJobInfoSingle(_)
+            | Message::RequestJobUserInfo(_)
+            | Message::RequestJobState(_)
+            | Message::RequestJobStepInfo(_)
+            | Message::RequestPriorityFactors(_)
+            | Message::RequestNodeInfo(_)
+            | Message::RequestNodeInfoSingle(_)
+            | Message::RequestPartitionInfo(_)
+            | Message::RequestReservationInfo(_)
+    )
 }
 
 /// Estimates the work of [`build`], in time independent of the number of jobs.
@@ -117,7 +116,7 @@ pub fn build(
     let message = resolved.as_ref().unwrap_or(request.message);
     authorize(request.identity, message, cluster)?;
     let view = ViewContext::new(cluster, now).read_by(request.release);
-    let view = view.with_estimates(request.outlook);
+    let view = view.with_estimates(request.estimates);
     let visibility = Visibility::of(request, cluster);
     let last_update = UnixTime(now.secs());
     let begin = |empty: Message| Builder::new(&empty, view.release);

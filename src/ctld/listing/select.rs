@@ -130,7 +130,7 @@ pub(crate) fn jobs<'a>(
 }
 
 /// Returns the job that a query for one job ID is about, if the caller may see it.
-pub(crate) fn queried<'a>(
+fn queried<'a>(
     query: &JobQuery,
     cluster: &'a Cluster,
     visibility: Visibility<'_>,

@@ -1,7 +1,7 @@
 //! Tests of the cache's invalidation and eviction. `tests/extremes` compares the bytes at random.
 
 use flurm_base::{JobId, Span};
-use flurm_model::{Actor, Command, Config, JobSpec, Multifactor, PartitionConf, Settings};
+use flurm_model::{Actor, Config, JobSpec, Multifactor, Operation, PartitionConf, Settings};
 use flurm_wire::messages::{JobInfoRequest, JobUserInfoRequest};
 
 use super::*;
@@ -31,19 +31,19 @@ impl Site {
     fn configure(&mut self, settings: Settings) {
         let main = PartitionConf { name: "main".into(), is_default: true, ..Default::default() };
         let config = Box::new(Config { settings, partitions: vec![main], ..Config::default() });
-        self.cluster.apply(&Command::Configure { at: self.now, config });
+        self.cluster.apply(&Operation::configure(config).at(self.now));
     }
 
     fn submit(&mut self, spec: JobSpec) {
         let by = Actor { uid: spec.uid, privileged: false };
-        self.cluster.apply(&Command::Submit { at: self.now, key: None, by, spec: spec.into() });
+        self.cluster.apply(&Operation::submit(None, by, spec.into()).at(self.now));
     }
 
     /// Checks a cached listing, and returns the number of records that it encoded.
     fn list(&mut self, message: &Message) -> u64 {
         let request = Request {
             release: Release::OLDEST.version(),
-            outlook: &self.estimates,
+            estimates: &self.estimates,
             ..request_from(1, message)
         };
         let before = self.cache.encoded();

@@ -4,19 +4,25 @@
 use flurm_base::Time;
 use flurm_model::{
     Actor, Cluster, Command, DownCause, NOT_RESPONDING, Node, NodeBase, NodeChanges, NodeFlags,
-    NodeStateChange,
+    NodeStateChange, Operation,
 };
 use serde::{Deserialize, Serialize};
 
 /// Why a node cannot be changed.
-#[derive(Debug, thiserror::Error)]
-enum Obstacle {
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
     #[error("it has registered with fewer resources than are configured")]
     InvalidRegistration,
     #[error("it has jobs; wait for them, or fence it if it has stopped")]
     Jobs,
     #[error("it is in a reservation")]
     Reservation,
+    #[error("no such node")]
+    NoSuchNode,
+    #[error("the reason must have 1 to {REASON_BYTES_MAX} bytes")]
+    ReasonLength,
+    #[error("the reason contains a control character")]
+    ControlCharacter,
 }
 
 /// Size limit of a reason, in bytes.
@@ -48,13 +54,13 @@ pub enum NodeAction {
 
 impl NodeAction {
     /// Validates the texts.
-    pub fn validate(&self) -> Result<(), String> {
+    pub fn validate(&self) -> Result<(), Obstacle> {
         let Self::Drain { reason, .. } = self else { return Ok(()) };
         if reason.trim().is_empty() || reason.len() > REASON_BYTES_MAX {
-            return Err(format!("the reason must have 1 to {REASON_BYTES_MAX} bytes"));
+            return Err(Obstacle::ReasonLength);
         }
         match reason.contains(char::is_control) {
-            true => Err("the reason contains a control character".to_owned()),
+            true => Err(Obstacle::ControlCharacter),
             false => Ok(()),
         }
     }
@@ -69,20 +75,19 @@ impl NodeAction {
         name: &str,
         uid: u32,
         at: Time,
-    ) -> Result<Vec<Command>, String> {
+    ) -> Result<Vec<Command>, Obstacle> {
         let Some(node) = cluster.node(name) else {
             return match self {
                 Self::Fence | Self::Delete { .. } => Ok(Vec::new()),
-                Self::Drain { .. } | Self::Resume { .. } => Err("no such node".to_owned()),
+                Self::Drain { .. } | Self::Resume { .. } => Err(Obstacle::NoSuchNode),
             };
         };
-        let text = |obstacle: Obstacle| obstacle.to_string();
         let changes = match self {
             Self::Drain { reason, prefix } => drain(node, reason, prefix.as_deref(), at),
-            Self::Resume { prefix } => resume(node, prefix.as_deref()).map_err(text)?,
+            Self::Resume { prefix } => resume(node, prefix.as_deref())?,
             Self::Fence => return Ok(fence(cluster, node, uid, at)),
             Self::Delete { prefix } => {
-                return delete(cluster, node, prefix.as_deref(), at).map_err(text);
+                return delete(cluster, node, prefix.as_deref(), at);
             }
         };
         Ok(changes.map(|changes| update(node, changes, uid, at)).into_iter().collect())
@@ -91,7 +96,7 @@ impl NodeAction {
 
 pub(super) fn update(node: &Node, changes: NodeChanges, uid: u32, at: Time) -> Command {
     let (node, by) = (node.conf.name.clone(), Actor { uid, privileged: true });
-    Command::UpdateNode { at, node, by, changes: Box::new(changes) }
+    Operation::UpdateNode { node, by, changes: Box::new(changes) }.at(at)
 }
 
 fn to_state(state: NodeStateChange) -> NodeChanges {
@@ -143,11 +148,11 @@ pub(super) fn fence(cluster: &Cluster, node: &Node, uid: u32, at: Time) -> Vec<C
         return Vec::new();
     }
     let down = match node.reason.is_empty() {
-        true => Command::NodeDown { at, node: name(), cause: DownCause::Silence },
-        false => Command::NodeNotResponding { at, node: name() },
+        true => Operation::NodeDown { node: name(), cause: DownCause::Silence }.at(at),
+        false => Operation::NodeNotResponding { node: name() }.at(at),
     };
     let confirmed = update(node, to_state(NodeStateChange::Down), uid, at);
-    let lost = Command::NodeLost { at, node: name() };
+    let lost = Operation::NodeLost { node: name() }.at(at);
     // A node that has left slurm.conf accepts a state only once it is lost.
     if node.removed { vec![down, lost, confirmed] } else { vec![down, confirmed, lost] }
 }
@@ -167,7 +172,7 @@ fn delete(
     if is_reserved(cluster, node) {
         return Err(Obstacle::Reservation);
     }
-    Ok(vec![Command::DeleteNode { at, node: node.conf.name.clone() }])
+    Ok(vec![Operation::DeleteNode { node: node.conf.name.clone() }.at(at)])
 }
 
 pub(super) fn is_reserved(cluster: &Cluster, node: &Node) -> bool {

@@ -3,8 +3,8 @@
 use flurm_base::Time;
 use flurm_conf::NodeState;
 use flurm_model::{
-    Addition, Cluster, Command, Errno, InitialState, Node, NodeChanges, NodeConf, NodeFlags,
-    NodeSettings,
+    Cluster, Command, Errno, InitialState, Node, NodeChanges, NodeConf, NodeFlags, NodeSettings,
+    Operation,
 };
 use flurm_wire::Errno as WireErrno;
 use flurm_wire::records::{NodeRegistration, UpdateNode};
@@ -28,13 +28,14 @@ fn line(text: &str, cluster: &Cluster) -> Result<(Vec<NodeConf>, NodeSettings), 
     let file = format!("ClusterName=c\nSlurmctldHost=c\nSlurmdPort={port}\n{text}\n");
     let load = |path: &str| match path {
         "slurm.conf" => Ok(file.clone()),
-        _ => Err(String::from("Include is not allowed in a node definition")),
+        _ => Err(std::io::Error::other("Include is not allowed in a node definition")),
     };
-    match flurm_conf::parse_with_details(&load, "slurm.conf") {
-        Ok((conf, details)) => {
-            let mut settings = NodeSettings::default();
-            settings.is_external = conf.nodes.iter().any(|node| node.state == NodeState::External);
-            settings.suspend_time_s = details.suspend_times.into_values().next().map(seconds);
+    match flurm_conf::parse(&load, "slurm.conf") {
+        Ok(conf) => {
+            let settings = NodeSettings {
+                is_external: conf.nodes.iter().any(|node| node.state == NodeState::External),
+                suspend_time_s: conf.suspend_times.values().next().copied().map(seconds),
+            };
             Ok((conf.nodes.iter().map(crate::config::node).collect(), settings))
         }
         Err(found) => {
@@ -45,12 +46,9 @@ fn line(text: &str, cluster: &Cluster) -> Result<(Vec<NodeConf>, NodeSettings), 
     }
 }
 
-fn creation(nodes: Vec<NodeConf>, settings: NodeSettings, cluster: &Cluster, at: Time) -> Command {
-    let command = Command::CreateNodes { at, nodes };
-    match settings == NodeSettings::default() {
-        true => command,
-        false => command.with_optional(Addition::NodeSettings(settings), cluster),
-    }
+fn creation(nodes: Vec<NodeConf>, settings: NodeSettings, at: Time) -> Command {
+    let settings = (settings != NodeSettings::default()).then_some(settings);
+    Operation::CreateNodes { nodes, settings }.at(at)
 }
 
 pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
@@ -58,10 +56,6 @@ pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<D
         .map_err(|refused| Refused { errno: WireErrno::SLURM_ERROR.0, ..refused })?;
     let comes_later =
         |node: &NodeConf| matches!(node.initial, InitialState::Future | InitialState::Cloud);
-    if settings != NodeSettings::default() {
-        let version = Addition::NodeSettings(settings).version_needed();
-        cluster.require_version(version, "State=EXTERNAL or a node's SuspendTime")?;
-    }
     if !settings.is_external && !nodes.iter().all(comes_later) {
         let text = "Only State=FUTURE, CLOUD, or EXTERNAL allowed for nodes created by scontrol";
         return Err(Refused::because(Errno::InvalidNodeState.number(), text));
@@ -70,7 +64,7 @@ pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<D
         let text = format!("Node already exists in the node table ({})", known.name);
         return Err(Refused::because(WireErrno::ESLURM_NODE_ALREADY_EXISTS.0, text));
     }
-    Ok(Decision::Propose(Box::new(creation(nodes, settings, cluster, now)), ReplyKind::Code))
+    Ok(Decision::Propose(Box::new(creation(nodes, settings, now)), ReplyKind::Code))
 }
 
 pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
@@ -78,7 +72,7 @@ pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<D
     if names.is_empty() {
         return Err(Errno::InvalidNodeName.into());
     }
-    let command = |node| Box::new(Command::DeleteNode { at: now, node });
+    let command = |node| Box::new(Operation::DeleteNode { node }.at(now));
     Ok(Decision::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
 }
 
@@ -94,7 +88,7 @@ pub(crate) fn of_daemon(
         return Ok(None);
     }
     let (nodes, settings) = defined(registration, peer, cluster)?;
-    Ok(Some(creation(nodes, settings, cluster, now)))
+    Ok(Some(creation(nodes, settings, now)))
 }
 
 /// Returns the commands that must precede the first registration of a new `flurmd -Z` whose node
@@ -162,8 +156,8 @@ fn redefine(
     conf.reason = (conf.initial != InitialState::Unknown).then(|| node.reason.clone());
     let (comment, extra) = (Some(node.comment.clone()), node.extra.clone());
     vec![
-        Command::DeleteNode { at, node: node.conf.name.clone() },
-        creation(vec![conf], settings, cluster, at),
+        Operation::DeleteNode { node: node.conf.name.clone() }.at(at),
+        creation(vec![conf], settings, at),
         control::update(node, NodeChanges { comment, extra, ..NodeChanges::default() }, uid, at),
     ]
 }

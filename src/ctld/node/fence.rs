@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Command, Job, JobBase, JobFlags, Node, NodeName};
+use flurm_model::{Cluster, Command, Job, JobBase, JobFlags, Node, NodeName, Operation};
 use flurm_wire::records::JobInfo;
 
 use crate::view::context::ViewContext;
-use crate::view::explain::OBSTACLE;
+use crate::view::explain::Finding;
 
 /// The reason that squeue shows for a job that waits for a fence.
-pub(crate) const WAITING_FOR_FENCE: &str = "WaitingForFence";
+pub const WAITING_FOR_FENCE: &str = "WaitingForFence";
 /// Start of the `SystemComment` of a finished job that may be alive on the nodes that follow.
 pub const END_UNCONFIRMED: &str = "end not confirmed on ";
 
-/// Returns the [`Command::NodeLost`] commands that are due. `silence` gives the time for which a
+/// Returns the [`Operation::NodeLost`] commands that are due. `silence` gives the time for which a
 /// node has not responded, and `timeout` is `SlurmdTimeout` (zero: never).
 pub fn losses_due(
     cluster: &Cluster,
@@ -24,7 +24,7 @@ pub fn losses_due(
 ) -> Vec<Command> {
     let timed_out = |node: &Node| timeout > Span(0) && silence(&node.conf.name) >= timeout;
     let due = cluster.nodes_unconfirmed().filter(|node| cluster.is_loss_due(node, timed_out(node)));
-    due.map(|node| Command::NodeLost { at, node: node.conf.name.clone() }).collect()
+    due.map(|node| Operation::NodeLost { node: node.conf.name.clone() }.at(at)).collect()
 }
 
 /// Returns the lost nodes that may still run an attempt, with the start of their outage.
@@ -35,7 +35,7 @@ pub fn fences_needed(cluster: &Cluster) -> BTreeSet<(NodeName, Time)> {
 
 /// Returns the job state that clients see. A requeued job that waits only for fences is PENDING, as
 /// in Slurm; squeue would hide the reason of a COMPLETING job.
-pub(crate) fn shown_state(cluster: &Cluster, job: &Job) -> u32 {
+pub fn shown_state(cluster: &Cluster, job: &Job) -> u32 {
     /// slurm.h, `JOB_RESV_DEL_HOLD`.
     const RESV_DEL_HOLD: u32 = 1 << 21;
     let awaited = cluster.fences_awaited(job).count();
@@ -62,14 +62,14 @@ impl ViewContext<'_> {
         }
     }
 
-    /// Returns the line of `flurm explain` for a job that waits for a fence.
-    pub(crate) fn fence_obstacle(&self, job: &Job) -> Option<String> {
+    /// Returns the finding of `flurm explain` for a job that waits for a fence.
+    pub(crate) fn fence_finding(&self, job: &Job) -> Option<Finding> {
         let nodes = self.nodes_text(self.cluster.fences_awaited(job))?;
-        Some(format!(
-            "{OBSTACLE}{WAITING_FOR_FENCE}: its last attempt may still run on {nodes} (not \
-             responding); if nothing runs there, an administrator can fence it with: scontrol \
-             update NodeName={nodes} State=DOWN Reason=dead"
-        ))
+        let text = format!(
+            "its last attempt may still run on {nodes} (not responding); if nothing runs there, an \
+             administrator can fence it with: scontrol update NodeName={nodes} State=DOWN Reason=dead"
+        );
+        Some(Finding::new(WAITING_FOR_FENCE, "fence", text))
     }
 
     fn nodes_text<'n>(&self, nodes: impl Iterator<Item = &'n NodeName>) -> Option<String> {

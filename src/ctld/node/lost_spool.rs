@@ -6,7 +6,7 @@
 use flurm_base::{Span, Time};
 use flurm_model::{
     Cluster, Command, DownCause, Job, JobBase, JobFlags, Launch, Node, NodeAllocationState,
-    NodeFacts, Order,
+    NodeFacts, Operation, Order,
 };
 use flurm_wire::launch_fields;
 
@@ -71,7 +71,7 @@ pub(super) fn before_registration(
         let runs = matches!(job.base, JobBase::Running | JobBase::Suspended);
         runs && is_held && is_exposed && !job.flags.has(JobFlags::CONFIGURING)
     };
-    let down = || Command::NodeDown { at: now, node: name.clone(), cause: DownCause::Reboot };
+    let down = || Operation::NodeDown { node: name.clone(), cause: DownCause::Reboot }.at(now);
     cluster.jobs_on(name.as_str()).any(may_repeat).then(down)
 }
 

@@ -6,7 +6,6 @@ pub(crate) mod dynamic;
 pub(crate) mod fence;
 pub(crate) mod gres;
 pub(crate) mod health_check;
-pub(crate) mod inventory;
 pub(crate) mod lost_spool;
 pub(crate) mod power;
 pub(crate) mod reports;

@@ -3,7 +3,7 @@
 use flurm_base::Time;
 use flurm_conf::{Conf, Parameters};
 use flurm_model::{
-    ClusterAct, Command, Errno, ExceptionChange, Extension, Job, JobFlags, Limit, NodeName,
+    ClusterAct, Errno, ExceptionChange, Job, JobFlags, Limit, NodeName, Operation, Overridable,
     PowerRules, Reply,
 };
 use flurm_wire::messages::{RcMsg, RebootNodes, SuspendExceptions};
@@ -40,14 +40,16 @@ pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<De
         Some(list) => select(cluster, list, "nodes")?,
     };
     let command = |node: &NodeName| {
-        Box::new(Command::Reboot {
-            at: now,
-            node: node.clone(),
-            by: caller.actor(settings),
-            asap: msg.flags & FLAG_ASAP != 0,
-            next_state: (msg.next_state != NO_VAL).then_some(msg.next_state),
-            reason: msg.reason.clone(),
-        })
+        Box::new(
+            Operation::Reboot {
+                node: node.clone(),
+                by: caller.actor(settings),
+                asap: msg.flags & FLAG_ASAP != 0,
+                next_state: (msg.next_state != NO_VAL).then_some(msg.next_state),
+                reason: msg.reason.clone(),
+            }
+            .at(now),
+        )
     };
     let commands = names.iter().map(command).collect();
     let tells = release >= Release::V24_11.version();
@@ -98,7 +100,7 @@ pub(crate) fn rules(conf: &Conf) -> PowerRules {
 
 /// Handles `scontrol update SuspendExcNodes`, `SuspendExcParts` and `SuspendExcStates`.
 pub(crate) fn change_exceptions(
-    kind: Extension,
+    kind: Overridable,
     msg: &SuspendExceptions,
     now: Time,
 ) -> Result<Decision, Refused> {
@@ -111,7 +113,7 @@ pub(crate) fn change_exceptions(
         _ => return Err(Errno::NotSupported.into()),
     };
     let act = ClusterAct::ChangeSuspendExceptions(kind, change);
-    Ok(Decision::Propose(Box::new(Command::OfCluster { at: now, act }), ReplyKind::Code))
+    Ok(Decision::Propose(Box::new(Operation::OfCluster { act }.at(now)), ReplyKind::Code))
 }
 
 /// Encodes a limit in seconds for the wire, or `unset` if there is none.

@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Addition, BatchEnd, Cluster, Command, Errno, Launch, NodeFacts, NodeFlags, NodeName,
-    ReportedFeatures,
+    BatchEnd, Cluster, Errno, Launch, NodeFacts, NodeFlags, NodeName, Operation, ReportedFeatures,
 };
 use flurm_wire::launch_fields::SpoolEntry;
 use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
@@ -72,29 +71,32 @@ pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<
     let node = node.conf.name.clone();
     let running = registration.step_id.iter().filter(|step| !lacks_script(step, &node, cluster));
     let running = running.map(|step| (JobId(step.job_id), AttemptId(step.sluid)));
-    let command = Command::NodeRegistered {
-        at: now,
+    let command = Operation::NodeRegistered {
         node: node.clone(),
         facts: Box::new(facts),
         running: running.collect(),
-    };
-    let command = with_features(command, registration, cluster);
+        features: reported_features(registration, cluster),
+    }
+    .at(now);
     let wants_tres = registration.flags & REGISTRATION_WANTS_TRES != 0;
     Ok(Decision::Propose(Box::new(command), ReplyKind::Registered { node, wants_tres }))
 }
 
-/// Adds the changeable features that a registration reports.
-fn with_features(command: Command, registration: &NodeRegistration, cluster: &Cluster) -> Command {
-    let Some(rules) = &cluster.setting_details().helpers else { return command };
+/// The changeable features that a registration reports.
+fn reported_features(
+    registration: &NodeRegistration,
+    cluster: &Cluster,
+) -> Option<ReportedFeatures> {
+    let rules = cluster.setting_details().helpers.as_ref()?;
     let changeable = |list: &Option<String>| {
         let (names, mut seen) = (list.iter().flat_map(|list| list.split(',')), BTreeSet::new());
         let known = names.filter(|name| rules.changeable.contains_key(*name) && seen.insert(*name));
         known.map(str::to_owned).collect()
     };
-    let mut features = ReportedFeatures::default();
-    features.available = changeable(&registration.features_avail);
-    features.active = changeable(&registration.features_active);
-    command.with(Addition::Features(features))
+    Some(ReportedFeatures {
+        available: changeable(&registration.features_avail),
+        active: changeable(&registration.features_active),
+    })
 }
 
 /// Whether `step` is the extern step on a job's batch host. Counting it as the running attempt
@@ -143,19 +145,19 @@ pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<
         out_of_memory: false,
         node_restarted: lost,
     };
-    let command = with_usage(Command::BatchComplete { at: now, end }, usage, cluster);
+    let command = with_usage(Operation::batch_complete(end).at(now), usage, cluster);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 
 pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Decision, Refused> {
     let step = end.job.0;
-    let command = Command::EpilogComplete {
-        at: now,
+    let command = Operation::EpilogComplete {
         job: JobId(step.job_id),
         attempt: AttemptId(step.sluid),
         node: NodeName::from(end.node_name.as_deref().unwrap_or("")),
         rc: end.return_code,
-    };
+    }
+    .at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
 }
 

@@ -77,7 +77,7 @@ pub(crate) fn update(
 /// Returns the members of a `NodeSet`, in configuration order; `None` if there is no such set.
 fn node_set(cluster: &Cluster, name: &str) -> Option<Vec<NodeName>> {
     let settings = cluster.settings();
-    let listed = settings.listed_node_sets().find(|(set, _)| set == name);
+    let listed = settings.node_set_lists.iter().find(|(set, _)| set == name);
     let feature = settings.node_sets.iter().find(|(set, _)| set == name);
     if listed.is_none() && feature.is_none() {
         return None;

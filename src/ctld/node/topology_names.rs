@@ -5,7 +5,7 @@
 
 use flurm_base::Time;
 use flurm_conf::{Conf, NamedTopology, Parameters, Topologies, TopologyKind};
-use flurm_model::{Cluster, Config, Errno, NodeName, extension};
+use flurm_model::{Cluster, Config, Errno, NodeName};
 use flurm_wire::messages::{TOPOLOGY_FLAT, TopologyResponse};
 use flurm_wire::records::NodeInfo;
 use flurm_wire::{Message, Release};
@@ -23,7 +23,7 @@ pub fn configure(config: &mut Config, conf: &Conf, all: &Topologies) {
     let is_named = conf.partitions.iter().any(|it| it.topology.is_some()) || all.iter().count() > 1;
     for named in all.iter().filter(|_| is_named) {
         let stored = (named.name != default.name).then(|| with_nodes(conf, named));
-        config.settings.add::<extension::Topology>(&named.name, stored);
+        config.settings.fabric.topologies.push((named.name.clone(), stored));
     }
     for node in config.nodes.iter_mut().filter(|node| !node.topology.is_empty()) {
         node.topology = renamed(&node.topology, &default.name, STORED);

@@ -2,7 +2,7 @@
 
 use flurm_base::slurm::node_state;
 use flurm_base::{Hostlist, Span};
-use flurm_model::{Cluster, Command, Errno, NodeChanges, NodeName, NodeStateChange};
+use flurm_model::{Cluster, Errno, NodeChanges, NodeName, NodeStateChange, Operation};
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{INFINITE, NO_VAL};
 
@@ -21,6 +21,15 @@ pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Decision, Refu
     }
     let common = changes(change)?;
     check_state(change.node_state, &names, cluster)?;
+    let powers_up = change.node_state != NO_VAL && change.node_state & node_state::POWER_UP != 0;
+    let off =
+        names.iter().filter_map(|name| cluster.node(name)).filter(|it| !cluster.is_powered(it));
+    if powers_up
+        && rpc.request.restrictions.power_budget(cluster).is_some_and(|it| it < off.count())
+    {
+        let text = "the nodes would exceed SlurmctldParameters=max_powered_nodes";
+        return Err(Refused::because(flurm_wire::Errno::ESLURM_MAX_POWERED_NODES.0, text));
+    }
     let extra = change.extra.as_deref().filter(|_| cluster.setting_details().has_extra_constraints);
     if extra.is_some_and(|text| !text.is_empty() && flurm_model::NodeExtra::parse(text).is_none()) {
         let text = "with extra_constraints, Extra must be JSON";
@@ -40,7 +49,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Decision, Refu
             instance: [own(&ids), own(&types)],
             ..common.clone()
         });
-        Box::new(Command::UpdateNode { at: now, node, by, changes })
+        Box::new(Operation::UpdateNode { node, by, changes }.at(now))
     };
     let commands = names.into_iter().enumerate().map(command).collect();
     Ok(Decision::ProposeMany(commands, Gather::FirstRefusal))

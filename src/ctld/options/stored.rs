@@ -8,9 +8,8 @@
 //!
 //! Text that is copied between fields of one name needs only that name.
 
-use flurm_base::slurm::spare_bits::REMOTE_CLIENT;
 use flurm_model::shape::request::flags::NTASKS_SET;
-use flurm_model::{Display, NODES_ARE_CANDIDATES, QOS_GRANTED, Requests};
+use flurm_model::{Display, Requests};
 use flurm_wire::records::{JobDesc, JobInfo};
 use flurm_wire::{NO_VAL16, Text};
 
@@ -19,8 +18,8 @@ use crate::job::submit::{count, flag, number, text};
 use crate::view::context::given;
 use crate::view::job::shown;
 
-/// The bits of `bitflags` that a client can neither set nor see.
-const INTERNAL_FLAGS: u64 = QOS_GRANTED | NODES_ARE_CANDIDATES | REMOTE_CLIENT;
+/// The bits of `bitflags` that are kept. Slurm 26.05 uses those up to 51 (slurm.h).
+const KEPT_FLAGS: u64 = (1 << 56) - 1;
 
 stored_options! {
     |desc, value|
@@ -31,9 +30,9 @@ stored_options! {
     unlisted_text: acctg_freq cpu_bind licenses mem_bind;
 
     bitflags {
-        read: (desc.bitflags | number(desc.num_tasks).map_or(0, |_| NTASKS_SET)) & !INTERNAL_FLAGS,
+        read: (desc.bitflags | number(desc.num_tasks).map_or(0, |_| NTASKS_SET)) & KEPT_FLAGS,
         write: { bitflags: *value },
-        list: { bitflags: value & !INTERNAL_FLAGS },
+        list: { bitflags: *value },
     }
     container {
         read: text(&desc.container),
@@ -147,5 +146,10 @@ stored_options! {
     }
     site_factor { read: 0, write: {}, list: {} }
     spank_environment { read: Vec::new(), write: {}, list: {} }
+    is_qos_granted { read: false, write: {}, list: {} }
+    are_nodes_candidates { read: false, write: {}, list: {} }
+    has_remote_client { read: false, write: {}, list: {} }
+    are_cpus_raised { read: false, write: {}, list: {} }
+    details { read: Default::default(), write: {}, list: {} }
 
 }

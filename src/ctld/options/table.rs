@@ -174,7 +174,7 @@ pub(crate) const ROWS: &[Row] = rows! {
         "times::job_that_would_miss_its_deadline_is_refused_or_ended",
         "times::a_deadline_shortens_the_time_limit_of_a_job_that_starts";
     "delay-boot" ["delay_boot"] Recorded,
-        "as in Slurm without `NodeFeaturesPlugins`: no node reboots to change its features",
+        "as in Slurm without `NodeFeaturesPlugins`; refused with them",
         "options::recorded_options_are_shown_and_passed_on";
     "dependency" ["dependency"] Honoured,
         "`after:ID[+MIN]`, `afterany`, `afterok`, `afternotok`, `aftercorr`, `singleton`, `,` and \

@@ -2,7 +2,7 @@
 
 use flurm_base::BitSet;
 use flurm_model::shape::request::flags::ONE_TASK_PER_SHARING;
-use flurm_model::{CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LIMITS, Cluster, JobSpec};
+use flurm_model::{Cluster, JobSpec};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, NO_VAL};
 
@@ -48,15 +48,13 @@ pub(crate) fn node_counts(desc: &JobDesc) -> Result<Option<String>, Refused> {
 
 /// Refuses the options whose support depends on the cluster.
 pub(crate) fn refuse_on_cluster(spec: &JobSpec, cluster: &Cluster) -> Result<(), Refused> {
-    if spec.node_counts().is_some() {
-        cluster.require_version(CLUSTER_VERSION_LIMITS, "--nodes with a list of counts")?;
+    if spec.requests.delay_boot_s > Some(0) && cluster.setting_details().helpers.is_some() {
+        let text = "--delay-boot is not supported: a node reboots as soon as a job needs that";
+        return Err(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text));
     }
-    if spec.requests_expediting() {
-        cluster.require_version(CLUSTER_VERSION_FABRIC, "--requeue=expedite")?;
-        if !cluster.expedites() {
-            let text = "--requeue=expedite needs SlurmctldParameters=enable_expedited_requeue";
-            return Err(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, String::from(text)));
-        }
+    if spec.requests_expediting() && !cluster.expedites() {
+        let text = "--requeue=expedite needs SlurmctldParameters=enable_expedited_requeue";
+        return Err(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text));
     }
     Ok(())
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use flurm_base::Span;
-use flurm_model::{Cluster, Command, Errno};
+use flurm_model::{Cluster, Errno, Operation};
 use flurm_wire::Message;
 
 use crate::Action;
@@ -42,9 +42,9 @@ impl RecordCharge {
         let charge = Self {
             bytes: commands.iter().map(|command| cluster.recording_cost(command)).sum(),
             capacity: BYTES_PER_JOB * u64::from(cluster.settings().job_count_max.max(JOBS_MIN)),
-            is_crontab: matches!(first, Command::SetCrontab { .. }),
+            is_crontab: matches!(&first.operation, Operation::SetCrontab { .. }),
             is_atomic: commands.len() == 1
-                && !matches!(first, Command::OfTasks { .. } | Command::OfHet { .. }),
+                && !matches!(&first.operation, Operation::OfTasks { .. } | Operation::OfHet { .. }),
         };
         (charge.bytes > 0).then_some(charge)
     }

@@ -16,11 +16,22 @@ pub struct MailProgCall {
     pub environment: Vec<String>,
 }
 
-/// Whether `MailProg` could take a recipient for an option. Wrappers such as `smail` split it into
-/// words, and `mail` passes each address of a list to `sendmail`, without its quotes or brackets.
-pub(crate) fn resembles_option(recipient: &str) -> bool {
-    let is_separator = |c: char| c.is_whitespace() || ",<\"'".contains(c);
-    recipient.split(is_separator).any(|word| word.starts_with('-'))
+/// Whether `list` is a comma-separated list of addresses, by the rule of Slurm 26.05.7. A mail program
+/// takes other text for an option (`-x`), a command (`|x`), a file (`/x`) or a folder (`+x`).
+pub(crate) fn is_address_list(list: &str) -> bool {
+    list.split(',').all(|address| {
+        let is_allowed =
+            |(at, c): (usize, char)| c.is_ascii_alphanumeric() || at > 0 && "!%+-.:@_".contains(c);
+        address.char_indices().all(is_allowed)
+    })
+}
+
+impl MailProgCall {
+    /// A line break in the subject, which has the job's name, would begin another header.
+    fn new(to: String, subject: &str, environment: Vec<String>) -> Option<Self> {
+        let subject = subject.replace(char::is_control, "?");
+        is_address_list(&to).then_some(Self { to, subject, environment })
+    }
 }
 
 impl ViewContext<'_> {
@@ -28,7 +39,7 @@ impl ViewContext<'_> {
     /// earlier release can have a `--mail-user` that admission refuses; it is ignored.
     pub(crate) fn mail_user(&self, job: &Job) -> String {
         let named = job.spec.mail.user.as_ref().filter(|name| !name.is_empty());
-        if let Some(name) = named.filter(|name| !resembles_option(name)) {
+        if let Some(name) = named.filter(|name| is_address_list(name)) {
             return name.clone();
         }
         let user = job.spec.user_name.clone().unwrap_or_else(|| job.spec.uid.to_string());
@@ -41,7 +52,7 @@ impl ViewContext<'_> {
     /// Returns the invocation for the job's oldest unsent mail, if it matches `kind` and `written`.
     pub fn envelope(&self, job: JobId, kind: u16, written: Time) -> Option<MailProgCall> {
         let job = self.cluster.job(job)?;
-        let event = job.letters.first()?;
+        let event = job.pending_mail.first()?;
         let is_later_component = job.het.as_ref().is_some_and(|het| het.leader != job.id);
         if (event.kind, event.at) != (kind, written) || is_later_component {
             return None;
@@ -49,23 +60,18 @@ impl ViewContext<'_> {
         // A summary describes the record that has the array's job ID.
         let array = job.array.as_ref().filter(|_| event.of_array.is_some());
         let job = array.and_then(|array| self.cluster.job(array.job)).unwrap_or(job);
-        let to = Some(self.mail_user(job)).filter(|to| !to.starts_with('-'))?;
-        Some(MailProgCall {
-            to,
-            subject: subject(job, event),
-            environment: self.mail_environment(job, event),
-        })
+        let environment = self.mail_environment(job, event);
+        MailProgCall::new(self.mail_user(job), &subject(job, event), environment)
     }
 
     /// Returns the invocation that warns a job's owner of its idle GPUs, whatever its `--mail-type`.
     pub fn idle_gpu_mail(&self, job: &Job, warning: &str) -> Option<MailProgCall> {
-        let to = Some(self.mail_user(job)).filter(|to| !to.starts_with('-'))?;
         let mut environment = self.job_environment(job, None);
         environment.push("SLURM_JOB_MAIL_TYPE=Idle GPUs".to_owned());
         environment.push(format!("SLURM_JOB_STATE={}", state(job.base)));
         let subject =
             format!("Slurm Job_id={} Name={} Idle GPUs. {warning}", job.id, job.spec.name);
-        Some(MailProgCall { to, subject, environment })
+        MailProgCall::new(self.mail_user(job), &subject, environment)
     }
 
     fn mail_environment(&self, job: &Job, event: &MailEvent) -> Vec<String> {
@@ -137,7 +143,7 @@ fn label(kind: u16) -> &'static str {
 }
 
 /// Returns Slurm's name for a job state.
-pub(crate) fn state(base: JobBase) -> &'static str {
+pub fn state(base: JobBase) -> &'static str {
     match base {
         JobBase::Pending => "PENDING",
         JobBase::Running => "RUNNING",
@@ -181,26 +187,27 @@ fn clock(span: Span) -> String {
 
 #[cfg(test)]
 mod tests {
-    use flurm_model::{Actor, Command, JobSpec};
+    use flurm_model::{Actor, JobSpec, Operation};
 
     use super::*;
 
     #[test]
-    fn a_stored_recipient_that_resembles_an_option_is_replaced_by_the_owner() {
+    fn a_stored_recipient_that_is_no_address_is_replaced_by_the_owner() {
         let text =
             "ClusterName=c\nSlurmctldHost=c\nNodeName=n1\nPartitionName=p Nodes=n1 Default=YES\n";
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
         let (mut cluster, at) = (crate::test_support::new_cluster(), Time(1));
-        cluster
-            .apply(&Command::Configure { at, config: Box::new(crate::cluster_config(&conf, 0)) });
-        for recipient in ["-v", "a,-v", "a\t-v", "a-b@c-d,e"] {
+        cluster.apply(&Operation::configure(Box::new(crate::cluster_config(&conf, 0))).at(at));
+        let refused = ["-v", "a,-v", "a\t-v", "|true", "/file", "+folder", "a,|b", "a b", "*", "é"];
+        for recipient in refused.into_iter().chain(["a-b+c@d_e.f,g!h%i:j"]) {
             let mut spec = Box::new(JobSpec { uid: 7, ..JobSpec::default() });
             spec.mail.user = Some(recipient.into());
             let by = Actor { uid: 7, privileged: false };
-            cluster.apply(&Command::Submit { at, key: None, by, spec });
+            cluster.apply(&Operation::submit(None, by, spec).at(at));
         }
         let view = ViewContext::new(&cluster, at);
         let recipients = Vec::from_iter(cluster.jobs().map(|job| view.mail_user(job)));
-        assert_eq!(recipients, ["7", "7", "7", "a-b@c-d,e"]);
+        assert_eq!(recipients[..refused.len()], refused.map(|_| "7"));
+        assert_eq!(recipients[refused.len()], "a-b+c@d_e.f,g!h%i:j");
     }
 }

@@ -3,7 +3,7 @@
 //! [`check_before_plugins`] refuses a user's own values, so that a script cannot pass them on.
 //! [`PrivilegedFields`] then carries the script's values past the permission checks.
 
-use flurm_model::{Actor, Command, JobChanges, JobSpec, TaskAct};
+use flurm_model::{Actor, Command, JobChanges, JobSpec, Operation, TaskAct};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, INFINITE, NO_VAL, NO_VAL16};
 
@@ -11,7 +11,6 @@ use crate::access::identity::Level;
 use crate::job::submit::{NICE_OFFSET, flag, named_id, number};
 use crate::plugins::job_submit::SubmitContext;
 use crate::plugins::script_call::ScriptResult;
-use crate::plugins::script_value::LuaValue;
 use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
@@ -63,7 +62,6 @@ pub struct PrivilegedFields {
     nice: Option<i32>,
     priority: Option<u32>,
     reboot: bool,
-    selinux_context: Option<String>,
 }
 
 impl PrivilegedFields {
@@ -93,14 +91,6 @@ impl PrivilegedFields {
         if is_set("reboot") && flag(desc.reboot) == Some(true) {
             (self.reboot, desc.reboot, desc.shared) = (true, NO_VAL16, EXCLUSIVE);
         }
-        if let Some(LuaValue::Text(context)) = result.changed.get("selinux_context") {
-            self.selinux_context = Some(context.clone()).filter(|context| !context.is_empty());
-        }
-    }
-
-    /// Returns the SELinux context that the script has set.
-    pub fn selinux_context(&self) -> Option<&str> {
-        self.selinux_context.as_deref()
     }
 
     /// Adds `all`, one for each description of the request, to the command that was decided.
@@ -109,14 +99,14 @@ impl PrivilegedFields {
     /// command, to be proposed if the first succeeds.
     pub fn apply(all: &[Self], command: &mut Command) -> Option<Command> {
         let first = all.first()?;
-        let (by, specs) = match command {
-            Command::Submit { by, spec, .. } | Command::Allocate { by, spec, .. } => {
+        let (by, specs) = match &mut command.operation {
+            Operation::Submit { by, spec, .. } | Operation::Allocate { by, spec, .. } => {
                 (by, std::slice::from_mut(&mut **spec))
             }
-            Command::SubmitHet { by, specs, .. } | Command::SetCrontab { by, specs, .. } => {
+            Operation::SubmitHet { by, specs, .. } | Operation::SetCrontab { by, specs, .. } => {
                 (by, &mut specs[..])
             }
-            update => return first.second_update(update),
+            _ => return first.second_update(command),
         };
         // In a submission, the actor's privilege only makes an explicit priority count.
         by.privileged |= all.iter().any(|fields| fields.priority.is_some());
@@ -130,7 +120,6 @@ impl PrivilegedFields {
         spec.priority = self.priority.or(spec.priority);
         spec.reboot |= self.reboot;
         spec.requests.site_factor = self.site_factor.unwrap_or_default();
-        spec.requests.selinux_context = self.selinux_context.clone();
     }
 
     fn second_update(&self, first: &Command) -> Option<Command> {
@@ -138,9 +127,9 @@ impl PrivilegedFields {
             return None;
         }
         let mut second = first.clone();
-        let (Command::Update { by, changes, .. }
-        | Command::OfTasks { by, act: TaskAct::Update(changes), .. }
-        | Command::OfHet { by, act: TaskAct::Update(changes), .. }) = &mut second
+        let (Operation::Update { by, changes, .. }
+        | Operation::OfTasks { by, act: TaskAct::Update(changes), .. }
+        | Operation::OfHet { by, act: TaskAct::Update(changes), .. }) = &mut second.operation
         else {
             return None;
         };

@@ -181,5 +181,13 @@ pub fn apply_script_result(desc: &mut JobDesc, result: &ScriptResult) -> Result<
             None => desc.environment.insert(0, entry),
         }
     }
-    if result.errno == 0 { Ok(()) } else { Err(Refused::plain(result.errno)) }
+    if result.errno != 0 {
+        return Err(Refused::plain(result.errno));
+    }
+    if matches!(result.changed.get("selinux_context"), Some(super::script_value::LuaValue::Text(it)) if !it.is_empty())
+    {
+        let text = "job_submit/lua sets selinux_context, which FLURM cannot apply to tasks";
+        return Err(Refused::because(flurm_wire::Errno::ESLURM_NOT_SUPPORTED.0, text));
+    }
+    Ok(())
 }

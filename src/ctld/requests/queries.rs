@@ -2,7 +2,7 @@
 
 use flurm_base::Time;
 use flurm_model::Cluster;
-use flurm_wire::messages::{JobAllocInfo, JobQuery, JobStateRequest, JobStateResponse};
+use flurm_wire::messages::{JobAllocInfo, JobStateRequest, JobStateResponse};
 use flurm_wire::records::{JobInfo, JobInfoMsg, NodeInfoMsg, PartitionInfoMsg};
 use flurm_wire::{Errno, Message, UnixTime};
 
@@ -12,7 +12,6 @@ use crate::listing::select;
 use crate::refused::Refused;
 use crate::request::{Decision, Request};
 use crate::view::context::ViewContext;
-use crate::view::explain::SHOW_FINDINGS;
 
 /// Fails with `SLURM_NO_CHANGE_IN_DATA` if the client's copy is current. Wire times are whole
 /// seconds, so only a change in an earlier second counts as seen. Controllers use
@@ -34,24 +33,10 @@ pub(super) fn changed_jobs<'a>(
 }
 
 pub(super) fn jobs<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Decision, Refused> {
-    let view = view.with_estimates(request.outlook);
+    let view = view.with_estimates(request.estimates);
     let visibility = Visibility::of(request, view.cluster);
     let (jobs, show_flags) = select::jobs(request.message, view.cluster, visibility)?;
     Ok(listed(&view, jobs.map(|job| view.listed_job(job, show_flags)).collect()))
-}
-
-pub(super) fn job<'a>(
-    request: &Request<'a>,
-    query: &JobQuery,
-    view: ViewContext<'a>,
-) -> Result<Decision, Refused> {
-    if query.show_flags & SHOW_FINDINGS == 0 {
-        return jobs(request, view);
-    }
-    let view = view.with_estimates(request.outlook);
-    let visibility = Visibility::of(request, view.cluster);
-    let job = select::queried(query, view.cluster, visibility)?;
-    Ok(listed(&view, vec![view.explained(job, visibility)]))
 }
 
 fn listed(view: &ViewContext<'_>, jobs: Vec<JobInfo>) -> Decision {
@@ -86,7 +71,7 @@ pub(super) fn changed_nodes<'a>(
 }
 
 pub(super) fn nodes<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Decision, Refused> {
-    let view = view.with_estimates(request.outlook);
+    let view = view.with_estimates(request.estimates);
     let visibility = Visibility::of(request, view.cluster);
     let nodes = select::nodes(request.message, &view, visibility)?.collect();
     let listed = NodeInfoMsg { last_update: UnixTime(view.now.secs()), hidden_nodes: None, nodes };

@@ -16,7 +16,7 @@ use super::table::check_size;
 use crate::job::admission::is_accepted;
 use crate::job::submit::MEM_PER_CPU;
 use crate::job::{cron, update};
-use crate::plugins::mail::resembles_option;
+use crate::plugins::mail::is_address_list;
 use crate::refused::Refused;
 
 /// An inclusive upper bound, with its unit and the error for a request that exceeds it.
@@ -75,8 +75,6 @@ const NAMES: Bound = Bound { most: 1 << 16, unit: "entries", errno: Errno::ESLUR
 /// Conditions that a request makes every replica parse or visit, over all job records it changes.
 const DEPENDENCY_WORK: Bound =
     Bound { most: 5_000_000, unit: "conditions", errno: Errno::ESLURM_DEPENDENCY };
-
-const EINVAL: u32 = 22;
 
 type Checked = Result<(), Refused>;
 
@@ -200,8 +198,10 @@ fn job_texts(desc: &JobDesc, settings: &Settings) -> Checked {
         mem_per_tres name network origin_cluster partition prefer qos req_context reservation
         resp_host tres_bind tres_freq tres_per_job tres_per_node tres_per_socket tres_per_task wckey
         x11_magic_cookie);
-    if desc.mail_user.as_deref().is_some_and(resembles_option) {
-        return Err(Refused::because(EINVAL, "--mail-user: an address may not start with `-`"));
+    if !desc.mail_user.as_deref().is_none_or(is_address_list) {
+        let text = "--mail-user takes addresses, separated by commas. Each begins with a letter or \
+                    digit, and has only those and !%+-.:@_";
+        return Err(Refused::because(Errno::ESLURM_INVALID_MAIL_USER.0, text));
     }
     texts!(PATH, desc: container std_err std_in std_out work_dir x11_target);
     texts!(ARRAY, desc: array_inx);

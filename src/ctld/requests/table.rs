@@ -1,7 +1,7 @@
 //! One row for each request that a controller serves. The [parent module](super) explains the columns.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Extension};
+use flurm_model::{Cluster, Overridable};
 use flurm_wire::records::FrontEndInfoMsg;
 use flurm_wire::{Message, StepId};
 
@@ -155,7 +155,7 @@ requests! {
     RequestJobInfoSingle(msg) {
         class: EstimateRead, cost: Varies, lookups: Nothing, job: (msg.job.0), federated: None,
         size: Ok(()),
-        handler: decide(queries::job(request, msg, view())),
+        handler: decide(queries::jobs(request, view())),
     }
     RequestJobState(msg) {
         class: Read, cost: Listing, lookups: Nothing, job: (), federated: None,
@@ -371,17 +371,17 @@ requests! {
     RequestSetSuspendExcNodes(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::suspend_exceptions(msg),
-        handler: decide(node::power::change_exceptions(Extension::SuspendExcNodes, msg, now)),
+        handler: decide(node::power::change_exceptions(Overridable::SuspendExcNodes, msg, now)),
     }
     RequestSetSuspendExcParts(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::suspend_exceptions(msg),
-        handler: decide(node::power::change_exceptions(Extension::SuspendExcParts, msg, now)),
+        handler: decide(node::power::change_exceptions(Overridable::SuspendExcParts, msg, now)),
     }
     RequestSetSuspendExcStates(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::suspend_exceptions(msg),
-        handler: decide(node::power::change_exceptions(Extension::SuspendExcStates, msg, now)),
+        handler: decide(node::power::change_exceptions(Overridable::SuspendExcStates, msg, now)),
     }
 
     // Reports of nodes.

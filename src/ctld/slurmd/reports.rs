@@ -4,7 +4,7 @@ use flurm_base::slurm::{EAGAIN, job_state};
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::{
     Actor, Cluster, Command, Job, JobBase, Launch, Node, NodeAllocationState, NodeChanges,
-    NodeFlags, NodeStateChange, RequeueFlags, TaskAct, prolog_flags,
+    NodeFlags, NodeStateChange, Operation, RequeueFlags, TaskAct,
 };
 use flurm_wire::messages::Requeue;
 use flurm_wire::records::NodeRegistration;
@@ -201,12 +201,18 @@ fn has_processes(cluster: &Cluster, job: &Job, node: &Node, boot: Time) -> bool 
 
 fn drain(cluster: &Cluster, node: &Node, reason: String, now: Time) -> Box<Command> {
     let state = Some(NodeStateChange::Drain);
-    Box::new(Command::UpdateNode {
-        at: now,
-        node: node.conf.name.clone(),
-        by: Actor { uid: cluster.settings().slurm_uid, privileged: true },
-        changes: Box::new(NodeChanges { state, reason: Some(reason), ..NodeChanges::default() }),
-    })
+    Box::new(
+        Operation::UpdateNode {
+            node: node.conf.name.clone(),
+            by: Actor { uid: cluster.settings().slurm_uid, privileged: true },
+            changes: Box::new(NodeChanges {
+                state,
+                reason: Some(reason),
+                ..NodeChanges::default()
+            }),
+        }
+        .at(now),
+    )
 }
 
 /// Whether `requeue` is slurmd's report of a failed launch.
@@ -240,7 +246,7 @@ pub(crate) fn launch_failed(rpc: Rpc<'_>, id: StepId) -> Result<Decision, Refuse
     }
     // The attempt selects one task, although its job ID may be that of a whole array.
     let (found, _) = modifiable_target(caller, cluster, &Target::of(id.with_sluid(job.attempt.0)))?;
-    let hold = !cluster.settings().programs.has(prolog_flags::RETRY_ELSEWHERE);
+    let hold = !cluster.settings().programs.retries_elsewhere;
     let act = TaskAct::Requeue(RequeueFlags { hold, ..RequeueFlags::default() });
     let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
     Ok(Decision::Propose(Box::new(command), kind))

@@ -1,7 +1,7 @@
 //! Tests of the translation for slurmd.
 
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Actor, Command, FORMAT_VERSION, JobBase, Placement, RequeueFlags, Start};
+use flurm_model::{Actor, Command, JobBase, Operation, Placement, RequeueFlags, Start};
 use flurm_wire::messages::EpilogComplete;
 use flurm_wire::records::{JobDesc, NodeRegistration};
 use flurm_wire::{BATCH_STEP, JobRef, Message, StepId, UnixTime};
@@ -21,20 +21,14 @@ struct Site {
 impl Site {
     /// Job 1 is running, and its launch is confirmed.
     fn new() -> Self {
-        Self::at(FORMAT_VERSION)
-    }
-
-    fn at(version: u8) -> Self {
         let text = "ClusterName=c\nSlurmctldHost=c\nSlurmdParameters=config_overrides\n\
                     NodeName=n1 CPUs=4 RealMemory=1000\nDefMemPerNode=10\n\
                     PartitionName=main Nodes=n1 Default=YES\n";
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
-        let mut site = Self {
-            cluster: crate::test_support::cluster_at(version),
-            now: Time::from_secs(1_000_000),
-        };
+        let mut site =
+            Self { cluster: crate::test_support::new_cluster(), now: Time::from_secs(1_000_000) };
         let config = Box::new(cluster_config(&conf, 0));
-        site.cluster.apply(&Command::Configure { at: site.now, config });
+        site.cluster.apply(&Operation::configure(config).at(site.now));
         site.register(1, &[]);
         let (script, environment) = (Some("#!/bin/sh\n".into()), vec!["A=b".into()]);
         let desc = JobDesc { script, environment, requeue: 1, ..JobDesc::default() };
@@ -75,18 +69,19 @@ impl Site {
         }];
         let partition = self.job().partition.clone();
         let starts = vec![Start { job: JOB, attempt, partition, placements, time_limit: None }];
-        self.cluster.apply(&Command::Schedule { at, starts, reasons: Vec::new() });
+        self.cluster.apply(&Operation::schedule(starts, Vec::new()).at(at));
     }
 
     fn confirm_launch(&mut self) {
         let (at, attempt, node) = (self.now, self.job().attempt, NodeName::from("n1"));
-        self.cluster.apply(&Command::LaunchConfirmed { at, job: JOB, attempt, node });
+        self.cluster.apply(&Operation::LaunchConfirmed { job: JOB, attempt, node }.at(at));
         assert_eq!(self.job().base, JobBase::Running);
     }
 
     fn requeue(&mut self) {
         let (at, by) = (self.now, Actor { uid: 0, privileged: true });
-        self.cluster.apply(&Command::Requeue { at, job: JOB, by, flags: RequeueFlags::default() });
+        self.cluster
+            .apply(&Operation::Requeue { job: JOB, by, flags: RequeueFlags::default() }.at(at));
         self.end_epilog(JOB.0);
         assert!(self.job().allocation.is_none());
         self.now = self.now + Span::secs(600);
@@ -164,21 +159,16 @@ fn an_unlisted_script_is_lost_only_after_the_start_timeout() {
 
 #[test]
 fn a_launch_confirmed_during_the_first_registration_is_not_lost() {
-    // Version 21 must decide as the controllers of earlier releases do.
-    for (version, expected) in
-        [(21, JobBase::Pending), (22, JobBase::Running), (FORMAT_VERSION, JobBase::Running)]
-    {
-        let mut site = Site::at(version);
-        site.requeue();
-        site.schedule();
-        let registered = site.command_for(&site.registration("22.05.8", 2, Vec::new()));
-        site.confirm_launch();
-        site.cluster.apply(&registered);
-        assert_eq!(site.job().base, expected);
-        site.now = site.now + Span::secs(61);
-        site.register(2, &[]);
-        assert_eq!(site.job().base, JobBase::Pending);
-    }
+    let mut site = Site::new();
+    site.requeue();
+    site.schedule();
+    let registered = site.command_for(&site.registration("22.05.8", 2, Vec::new()));
+    site.confirm_launch();
+    site.cluster.apply(&registered);
+    assert_eq!(site.job().base, JobBase::Running);
+    site.now = site.now + Span::secs(61);
+    site.register(2, &[]);
+    assert_eq!(site.job().base, JobBase::Pending);
 }
 
 #[test]
@@ -213,7 +203,7 @@ fn a_returning_slurmd_gets_time_to_list_a_script_before_its_node_is_drained() {
     let action = site.action_for(&site.registration("26.05.5", 3, Vec::new()));
     assert!(matches!(action, Action::Reply(_)), "{action:?}");
     let older = site.command_for(&site.registration("24.11.5", 3, Vec::new()));
-    assert!(matches!(older, Command::UpdateNode { .. }), "{older:?}");
+    assert!(matches!(&older.operation, Operation::UpdateNode { .. }), "{older:?}");
     site.now = site.now + Span::secs(61);
     site.send(&site.registration("26.05.5", 3, Vec::new()));
     let node = site.cluster.node("n1").unwrap();

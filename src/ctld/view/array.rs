@@ -36,7 +36,7 @@ fn bits(array: &JobArray) -> Bits {
 
 /// Returns the array job ID and task ID for `%A` and `%a`. As in Slurm, the record of the tasks
 /// that are not split off yet has task ID `NO_VAL`.
-pub(crate) fn numbers(job: &Job) -> Option<(u32, u32)> {
+pub fn numbers(job: &Job) -> Option<(u32, u32)> {
     job.array.as_ref().map(|array| (array.job.0, array.task.unwrap_or(NO_VAL)))
 }
 

@@ -170,7 +170,7 @@ pub(crate) fn ordered_hosts<'n>(names: impl IntoIterator<Item = &'n NodeName>) -
 pub(crate) const SHOWN_BYTES_MAX: usize = 16 << 10;
 
 /// Shortens a user's text to [`SHOWN_BYTES_MAX`], marking the cut with `...`.
-pub(crate) fn clipped(text: &str) -> Cow<'_, str> {
+pub fn clipped(text: &str) -> Cow<'_, str> {
     if text.len() <= SHOWN_BYTES_MAX {
         return Cow::Borrowed(text);
     }

@@ -162,7 +162,7 @@ impl Diagnostics {
     }
 
     /// Like [`Self::answer`], for a caller that knows the number of running jobs.
-    pub(crate) fn stats(&mut self, cluster: &Cluster, now: Time, running: u32) -> Stats {
+    pub fn stats(&mut self, cluster: &Cluster, now: Time, running: u32) -> Stats {
         self.roll(now);
         let (types, users) = (tallies(&self.messages), tallies(&self.users));
         let mut stats = Stats {

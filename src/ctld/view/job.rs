@@ -4,7 +4,7 @@ use flurm_base::Span;
 use flurm_base::panics::{Place, fault_point};
 use flurm_model::{
     Cluster, Hold, Job, JobBase, JobSpec, Limit, Node, NodeAllocation, NodeFlags, NodeName, Reason,
-    Storage, annotation,
+    Storage,
 };
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Release, StepId, Text, UnixTime};
@@ -148,7 +148,7 @@ impl ViewContext<'_> {
             nice: NICE_OFFSET.wrapping_add_signed(spec.nice),
             command: command
                 .map(Text::from)
-                .or_else(|| requests.get::<annotation::Command>().map(shown)),
+                .or_else(|| requests.details.command.as_deref().map(shown)),
             submit_line: spec.submit_line.as_deref().map(shown),
             work_dir: Some(shown(&spec.work_dir)),
             requeue: u16::from(spec.requeue.unwrap_or(self.cluster.settings().requeue_default)),
@@ -196,7 +196,7 @@ impl ViewContext<'_> {
     }
 
     /// Returns the text that clients show instead of the name of the job's reason.
-    pub(crate) fn reason_description(&self, job: &Job) -> Option<String> {
+    pub fn reason_description(&self, job: &Job) -> Option<String> {
         let is_current =
             !job.reason_text.is_empty() && self.listed_reason(job) == job.shown_reason();
         let stored = is_current.then(|| job.reason_text.clone());
@@ -207,7 +207,8 @@ impl ViewContext<'_> {
         desc.or_else(|| self.nodes_lacking(job))
     }
 
-    pub(crate) fn priority(&self, job: &Job) -> u32 {
+    /// The priority that clients see.
+    pub fn priority(&self, job: &Job) -> u32 {
         match (job.hold, job.base) {
             // Slurm gives a manually suspended job priority 0, so that it does not resume by
             // itself.
@@ -245,21 +246,21 @@ impl ViewContext<'_> {
             (None, Some(start), Limit::Max(minutes)) => Some(job.end_after(start, minutes)),
             (None, None, _) => None,
         };
-        let grace = job.making_room.map(|grace| grace.until);
+        let grace = job.preempt_grace.map(|grace| grace.until);
         info.end_time = unix(end.map(|end| grace.map_or(end, |grace| grace.min(end))));
         let yields = self.cluster.preempt_mode(job).is_some();
         info.preemptable_time = unix(self.cluster.preemptable_from(job).filter(|_| yields));
     }
 
     /// Returns a pending job's estimated start, or else its future begin time, as Slurm does.
-    pub(crate) fn expected_start(&self, job: &Job) -> Option<flurm_base::Time> {
+    pub fn expected_start(&self, job: &Job) -> Option<flurm_base::Time> {
         let begin = job.spec.begin.filter(|begin| *begin > self.now);
         let expected = self.expected(job).map(|expected| expected.start);
         (job.base == JobBase::Pending).then_some(expected.or(begin)).flatten()
     }
 
     /// Returns the start estimate of a pending job that is not held.
-    pub(crate) fn expected(&self, job: &Job) -> Option<&Expected> {
+    pub fn expected(&self, job: &Job) -> Option<&Expected> {
         let waits = job.base == JobBase::Pending && job.hold == Hold::None;
         self.estimates.filter(|_| waits)?.jobs.get(&job.id)
     }
@@ -308,7 +309,7 @@ impl ViewContext<'_> {
             info.sched_nodes = Some(self.host_list(&expected.nodes).into());
         }
         if !spec.nodes_required.is_empty() {
-            let of_tasks = spec.requests.get::<annotation::TaskHosts>().map(|hosts| shown(hosts.0));
+            let of_tasks = spec.requests.details.task_hosts.as_deref().map(shown);
             info.req_nodes = of_tasks.or_else(|| Some(self.host_list(&spec.nodes_required).into()));
             info.req_node_inx = self.bits(spec.nodes_required.iter().map(|name| name.as_str()));
         }

@@ -1,7 +1,7 @@
 //! Fields of a job's record that slurmctld stores, and that here follow from the job's state.
 
 use flurm_base::slurm::job_flags;
-use flurm_model::{Job, JobBase, annotation};
+use flurm_model::{Job, JobBase};
 use flurm_wire::records::JobInfo;
 
 use crate::view::assoc::id_of;
@@ -24,7 +24,7 @@ impl ViewContext<'_> {
             (job_flags::STEP_MANAGER, cluster.has_step_manager(job)),
             (
                 TRES_STR_CALC,
-                job.spec.requests.has::<annotation::LostNode>()
+                job.details().has_lost_node
                     || job.base == JobBase::NodeFail
                         && job.allocation.as_ref().is_some_and(|all| all.shares.len() == 1),
             ),

@@ -3,7 +3,6 @@
 use flurm_model::shape::request::{flags::IMPLICIT_MAX_NODES, gres_requests, nodes_max};
 use flurm_model::{
     Amounts, CoreMap, GresRequest, Job, JobBase, JobSpec, NodeName, OverSubscribe, Sharing, Size,
-    annotation,
 };
 use flurm_wire::records::{JobInfo, MultiCore};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
@@ -84,13 +83,7 @@ impl ViewContext<'_> {
             size.nodes_max
         };
         let max = max.unwrap_or(0);
-        let is_unplaced = match self.cluster.version() >= flurm_model::CLUSTER_VERSION_LIMITS {
-            true => spec.requests.has::<annotation::Unselected>(),
-            false => {
-                spec.priority == Some(0) && job.restarts == 0 && !job.reason.follows_selection()
-            }
-        };
-        if !is_unplaced {
+        if !spec.requests.details.is_unselected {
             return (self.estimate_nodes(job, spec), max);
         }
         // For a job that never reached node selection, Slurm considers only one option.
@@ -119,7 +112,7 @@ impl ViewContext<'_> {
     }
 
     /// Estimates the node count of a job without an allocation.
-    pub(crate) fn nodes_needed(&self, job: &Job) -> u32 {
+    pub fn nodes_needed(&self, job: &Job) -> u32 {
         self.estimate_nodes(job, &self.cluster.effective_request(job))
     }
 
@@ -127,7 +120,7 @@ impl ViewContext<'_> {
     /// partition's largest nodes as the job needs.
     fn estimate_nodes(&self, job: &Job, spec: &JobSpec) -> u32 {
         let size = &spec.size;
-        if let Some(nodes) = spec.requests.get::<annotation::NodeEstimate>() {
+        if let Some(nodes) = spec.requests.details.node_estimate {
             return nodes;
         }
         if let Some(expected) = self.expected(job) {

@@ -14,7 +14,7 @@ use crate::view::context::{ViewContext, limit, unix};
 
 impl ViewContext<'_> {
     /// Returns the node's state with the reservation, blocked and planned flags.
-    pub(crate) fn state(&self, node: &Node) -> u32 {
+    pub fn state(&self, node: &Node) -> u32 {
         let name = &node.conf.name;
         let state = self.state_without_ending_jobs(node) | self.reboot_for_job(node);
         let planned = state & 0xf != node_state::ALLOCATED && self.is_planned(name);
@@ -85,7 +85,7 @@ impl ViewContext<'_> {
 
     /// Reports a DOWN node as unused, as slurmctld does. Otherwise clients would show it as MIXED
     /// while its jobs are being terminated. CPUs count by whole cores, and once if jobs share them.
-    pub(crate) fn shown_use(&self, node: &Node) -> NodeUse {
+    pub fn shown_use(&self, node: &Node) -> NodeUse {
         if node.is_down() {
             return NodeUse::default();
         }

@@ -1,7 +1,7 @@
 //! Partitions as sinfo and `scontrol show partition` show them.
 
 use flurm_base::slurm::SHARED_FORCE;
-use flurm_model::{JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf, extension};
+use flurm_model::{JobDefaults, NodeName, OverSubscribe, Partition, PartitionConf};
 use flurm_wire::records::{JobDefault, PartitionInfo};
 use flurm_wire::{NO_VAL, NO_VAL16, Release};
 
@@ -60,10 +60,7 @@ impl ViewContext<'_> {
             priority_tier: conf.priority_tier,
             state_up: conf.state.number(),
             cr_type: 0,
-            topology_name: self
-                .cluster
-                .setting::<extension::PartitionTopology>(&conf.name)
-                .map(Into::into),
+            topology_name: self.cluster.partition_topology(&conf.name).map(Into::into),
             resume_timeout: conf.resume_timeout_s.unwrap_or(NO_VAL16),
             suspend_timeout: conf.suspend_timeout_s.unwrap_or(NO_VAL16),
             suspend_time: crate::node::power::time_of(conf.suspend_time_s, NO_VAL),
@@ -95,8 +92,7 @@ impl ViewContext<'_> {
             (conf.least_loaded, FLAG_LLN),
             (conf.exclusive_user, FLAG_EXCLUSIVE_USER),
             (
-                self.release >= Release::V24_05
-                    && self.cluster.setting::<extension::ExclusiveTopology>(&conf.name).is_some(),
+                self.release >= Release::V24_05 && self.cluster.has_exclusive_topology(&conf.name),
                 FLAG_EXCLUSIVE_TOPO,
             ),
             (conf.power_down_on_idle, FLAG_POWER_DOWN_ON_IDLE),
@@ -111,7 +107,7 @@ impl ViewContext<'_> {
         }
         let settings = self.cluster.settings();
         let is_set = |word: &&str| {
-            settings.listed_node_sets().chain(&settings.node_sets).any(|(name, _)| name == word)
+            settings.node_set_lists.iter().chain(&settings.node_sets).any(|(name, _)| name == word)
         };
         list(&conf.nodes_text.split(',').filter(is_set).map(str::to_owned).collect::<Vec<_>>())
     }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flurm_model::{
-    Factors, Hold, Job, JobBase, Multifactor, PartitionName, annotation, priority_flags,
-};
+use flurm_model::{Factors, Hold, Job, JobBase, Multifactor, PartitionName, priority_flags};
 use flurm_wire::messages::{JobPriority, PriorityFactorsRequest, PriorityFactorsResponse};
 use flurm_wire::records::JobInfo;
 use flurm_wire::{List, Message, StepId};
@@ -98,7 +96,7 @@ impl ViewContext<'_> {
             info.resv_name = None;
         }
         // Slurm sorts the list once it has found nodes for the job (`rebuild_job_part_list`).
-        let is_sorted = job.restarts > 0 || spec.requests.has::<annotation::SortedPartitions>();
+        let is_sorted = job.restarts > 0 || spec.requests.details.has_sorted_partitions;
         if is_sorted && job.partitions.len() > 1 {
             let mut names = self.partitions_by_tier(job);
             names.sort_by_key(|name| job.restarts > 0 && *name != job.partition);
@@ -141,7 +139,7 @@ impl ViewContext<'_> {
                         .is_some_and(|it| it.has(priority_flags::CALCULATE_RUNNING))
             }
         };
-        let stored = job.spec.requests.get::<annotation::ChoicePriorities>();
+        let stored = job.details().choice_priorities.clone();
         if stored.as_ref().is_some_and(Vec::is_empty) && job.base != JobBase::Pending {
             return;
         }

@@ -50,7 +50,7 @@ impl ViewContext<'_> {
     }
 
     /// Orders the associations depth first: each account, its users, then its subaccounts, by name.
-    pub(crate) fn depth_first(&self) -> Vec<usize> {
+    pub fn depth_first(&self) -> Vec<usize> {
         let list = self.cluster.associations();
         let mut below: Vec<Vec<usize>> = vec![Vec::new(); list.len()];
         for at in 0..list.len() {

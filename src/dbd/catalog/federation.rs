@@ -7,7 +7,9 @@ use super::entities::Cluster;
 use super::{Catalog, present};
 use crate::Refusal;
 
-pub use flurm_base::slurm::spare_bits::FEDERATING_CONTROLLER;
+/// In the flags of a cluster's registration, above Slurm's: the controller is a `flurmctld` that can
+/// join a federation. The server sets it, and no reply shows it.
+pub const FEDERATING_CONTROLLER: u32 = 1 << 31;
 
 /// Returns whether a request changes a federation, or a cluster's membership, state or features.
 pub fn changes_federations(request: &DbdMessage) -> bool {

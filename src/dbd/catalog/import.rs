@@ -125,8 +125,8 @@ impl Catalog {
         let root = file.list.iter().find(is_root).unwrap_or(&bare_root);
         let root_user =
             file::Association { user: ROOT.into(), parent: ROOT.into(), ..bare_root.clone() };
-        // Without a list at the root the file allows every QOS, and relative lists start from
-        // `normal`, so only their results carry over.
+        // A file that 0.4.0 has read may have no list at the root. It then allows every QOS, and
+        // relative lists start from `normal`, so only their results carry over.
         let allows_all = root.qos.is_empty() && !root.allows_no_qos;
         let mut kept = BTreeSet::new();
         for it in [root, &root_user].into_iter().chain(file.list.iter().filter(|it| !is_root(it))) {

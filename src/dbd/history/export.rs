@@ -38,15 +38,8 @@ pub const EXPORT_COLUMNS: [&str; 23] = [
 /// sacct's names of the further cells of [`export_allocations`].
 pub const ALLOCATION_COLUMNS: [&str; 3] = ["AllocTRES", "OverSubscribe", "ReservationId"];
 
-/// Visits every attempt of every job, with one page in memory. Times are Unix seconds.
-pub fn export_jobs(
-    tx: &mut dyn Tx,
-    mut visit: impl FnMut([String; EXPORT_COLUMNS.len()]),
-) -> Result<(), StoreError> {
-    export_allocations(tx, |cells, _| visit(cells))
-}
-
-/// Like [`export_jobs`], with what each job was allocated.
+/// Visits every attempt of every job and its allocation, with one page in memory. Times are Unix
+/// seconds.
 pub fn export_allocations(
     tx: &mut dyn Tx,
     mut visit: impl FnMut([String; EXPORT_COLUMNS.len()], [String; ALLOCATION_COLUMNS.len()]),

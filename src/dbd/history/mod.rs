@@ -26,7 +26,7 @@ use flurm_wire::{DbdMessage, Errno, Registry as _};
 
 pub use change::change;
 pub(crate) use change::change_metered;
-pub use export::{ALLOCATION_COLUMNS, EXPORT_COLUMNS, export_allocations, export_jobs};
+pub use export::{ALLOCATION_COLUMNS, EXPORT_COLUMNS, export_allocations};
 pub use ingest::{is_record, record};
 pub use listing::JobQuery;
 pub use reports::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_ctld::inspect::{ErrorKind, QueryError};
+use flurm_query::inspect::{ErrorKind, QueryError};
 
 /// Most queries in progress on one controller, including those that it has forwarded. On the leader
 /// each has a blocking thread.

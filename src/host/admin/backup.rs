@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::io::AsyncReadExt;
 
+use super::error::BackupError;
 use super::{CallError, Client, Request};
 
 const MAGIC: &[u8; 8] = b"FLURMBAK";
@@ -29,28 +30,6 @@ const RECORD_BYTES_MAX: usize = 2 << 30;
 const CHUNK_BYTES: usize = 256 << 10;
 /// How long a controller may send nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-
-/// Why a backup cannot be downloaded or read.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum BackupError {
-    #[error("not a FLURM backup")]
-    NotABackup,
-    #[error("the backup has the format of a newer release")]
-    NewerFormat,
-    #[error("the backup is damaged or incomplete")]
-    Damaged,
-    #[error("could not write the file: {0}")]
-    Write(#[source] io::Error),
-    #[error("the transfer was interrupted; see the controller's log")]
-    Interrupted,
-    /// A record cannot be decoded.
-    #[error("{0}")]
-    Record(String),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
-flurm_base::into_string!(BackupError);
 
 /// The first record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -192,28 +171,27 @@ impl<'a, F: File> Reader<'a, F> {
 ///
 /// # Errors
 /// It is damaged, or of a newer release.
-pub async fn read_state(file: &impl File) -> Result<(Header, Cluster), String> {
+pub async fn read_state(file: &impl File) -> Result<(Header, Cluster), BackupError> {
     let mut reader = Reader::verified(file).await?;
     let (mut header, mut state) = (None, SnapshotDecoder::default());
-    let unreadable = |error| format!("the state in the backup cannot be read: {error}");
     while let Some(records) = reader.next().await? {
         for record in records {
             match record {
                 Record::Header(found) => header = Some(found),
-                Record::State(bytes) => state.push(&bytes).map_err(unreadable)?,
+                Record::State(bytes) => state.push(&bytes)?,
                 Record::Rows { .. } | Record::End => {}
             }
         }
     }
-    let header = header.ok_or("the backup has no header")?;
-    Ok((header, state.finish().map_err(unreadable)?))
+    let header = header.ok_or(BackupError::NoHeader)?;
+    Ok((header, state.finish()?))
 }
 
 /// Writes a backup from the first controller that can make one to `file`, and verifies it.
 ///
 /// # Errors
 /// No controller has a quorum, every transfer is interrupted, or the file cannot be written.
-pub async fn download<E: Env>(client: &Client<E>, file: &impl File) -> Result<Header, String> {
+pub async fn download<E: Env>(client: &Client<E>, file: &impl File) -> Result<Header, BackupError> {
     let mut failures = Vec::new();
     for controller in client.responsive_first().await {
         match client.open(controller, &Request::Backup, SILENCE_MAX).await {
@@ -225,7 +203,7 @@ pub async fn download<E: Env>(client: &Client<E>, file: &impl File) -> Result<He
             Err(error) => failures.push(error.to_string()),
         }
     }
-    Err(failures.join("; "))
+    Err(BackupError::NoSource(failures))
 }
 
 async fn receive<E: Env>(

@@ -20,7 +20,7 @@ use crate::lookup::Resolver;
 use crate::lookup::hosts::Families;
 use crate::net::client::{Caller, sign};
 use crate::net::rpc::{RpcError, open_with_frame, return_code};
-use crate::setup::{Setup, uid_of};
+use crate::setup::{Setup, SetupError, uid_of};
 
 /// How long a controller may take to show that it is not frozen.
 const PROBE_WAIT: Duration = Duration::from_secs(3);
@@ -44,6 +44,23 @@ pub enum CallError {
     /// The daemon refused it, for this reason.
     #[error("{0}")]
     Refused(String),
+}
+
+/// Failure of a [`Request`] that any controller can serve.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClientError {
+    /// None has a quorum, for these causes.
+    #[error("no controller is available: {}", .0.join("; "))]
+    Unavailable(Vec<String>),
+    /// It was sent to none, for these causes.
+    #[error("no controller can be reached: {}", .0.join("; "))]
+    Unreachable(Vec<String>),
+    /// A controller refused it, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// The controller of this name gave no result.
+    #[error("{0}: {1}")]
+    Failed(String, #[source] CallError),
 }
 
 /// A connection factory for the daemons of one cluster.
@@ -75,7 +92,7 @@ impl<E: Env> Client<E> {
     ///
     /// # Errors
     /// The keys of slurm.conf for addresses and authentication are invalid.
-    pub async fn new(env: E, conf_path: &Path, caller: Caller) -> Result<Self, String> {
+    pub async fn new(env: E, conf_path: &Path, caller: Caller) -> Result<Self, SetupError> {
         let (conf, conf_error) = match read_conf(&env, conf_path).await {
             Err(ConfError::Invalid(all)) => match read_connection_conf(&env, conf_path).await {
                 Ok(conf) => (conf, all.into_iter().find(|it| it.severity == Severity::Error)),
@@ -84,7 +101,7 @@ impl<E: Env> Client<E> {
             read => (read?, None),
         };
         // A login node need not have flurm.conf; the controllers name each other too.
-        let flurm = read_flurm_conf(&env, conf_path, &conf).await.ok().map(|(flurm, _)| flurm);
+        let flurm = read_flurm_conf(&env, conf_path, &conf).await.ok();
         let slurm_uid = uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
         let settings =
             AuthSettings::of(&env, &conf, conf_path, slurm_uid, &caller.own, Role::Node).await?;
@@ -131,7 +148,7 @@ impl<E: Env> Client<E> {
     ///
     /// # Errors
     /// There is none within a few seconds, or all refuse the caller.
-    pub async fn find_ready(&self) -> Result<&Endpoint, String> {
+    pub async fn find_ready(&self) -> Result<&Endpoint, ClientError> {
         let silent = |to: &Endpoint| format!("{}: no reply", to.name);
         let mut causes: Vec<String> = self.controllers.iter().map(silent).collect();
         let probes: Vec<_> = (self.controllers.iter().zip(&mut causes))
@@ -140,7 +157,7 @@ impl<E: Env> Client<E> {
         let found = E::Rt::timeout(SEARCH_WAIT, select_ok(probes)).await;
         let found = found.ok().and_then(Result::ok).map(|(at, _)| at);
         let found = self.controllers.iter().find(|to| Some(&to.name) == found.as_ref());
-        found.ok_or_else(|| format!("no controller is available: {}", causes.join("; ")))
+        found.ok_or(ClientError::Unavailable(causes))
     }
 
     /// Returns the controller's name once it has a quorum. `cause` tells why it has not yet.
@@ -168,11 +185,11 @@ impl<E: Env> Client<E> {
         &self,
         request: &Request,
         wait: Duration,
-    ) -> Result<T, String> {
+    ) -> Result<T, ClientError> {
         let controller = self.find_ready().await?;
         self.call(controller, request, wait).await.map_err(|error| match error {
-            CallError::Refused(text) => text,
-            error => format!("{}: {error}", controller.name),
+            CallError::Refused(text) => ClientError::Refused(text),
+            error => ClientError::Failed(controller.name.clone(), error),
         })
     }
 
@@ -211,16 +228,17 @@ impl<E: Env> Client<E> {
         &self,
         request: &Request,
         wait: Duration,
-    ) -> Result<T, String> {
+    ) -> Result<T, ClientError> {
         let mut failures = Vec::new();
         for controller in self.responsive_first().await {
             match self.call(controller, request, wait).await {
                 Err(CallError::Unreachable(text)) => failures.push(text),
-                Err(CallError::Refused(text)) => return Err(text),
-                result => return result.map_err(|error| format!("{}: {error}", controller.name)),
+                Err(CallError::Refused(text)) => return Err(ClientError::Refused(text)),
+                Err(error) => return Err(ClientError::Failed(controller.name.clone(), error)),
+                Ok(reply) => return Ok(reply),
             }
         }
-        Err(format!("no controller can be reached: {}", failures.join("; ")))
+        Err(ClientError::Unreachable(failures))
     }
 
     /// Like [`Self::call`], but also returns the open connection.
@@ -241,18 +259,6 @@ impl<E: Env> Client<E> {
     }
 }
 
-/// Returns whether some controller reports at least this cluster version within `wait`.
-pub(crate) async fn reaches_version<E: Env>(setup: &Setup<E>, version: u8, wait: Duration) -> bool {
-    let ask = |to: Endpoint| async move {
-        let status: Result<super::ControllerStatus, _> =
-            call_as(setup, &to, &Request::Status, wait).await;
-        status.ok().map(|status| status.cluster_version).filter(|found| *found != 0).ok_or(())
-    };
-    let calls = controllers(&setup.conf(), None).into_iter().map(|to| Box::pin(ask(to)));
-    let first = E::Rt::timeout(wait, select_ok(calls)).await;
-    matches!(first, Ok(Ok((found, _))) if found >= version)
-}
-
 /// Like [`Client::call`], with the identity and the loaded keys of a daemon.
 pub(crate) async fn call_as<E: Env, T: DeserializeOwned>(
     setup: &Setup<E>,
@@ -260,7 +266,8 @@ pub(crate) async fn call_as<E: Env, T: DeserializeOwned>(
     request: &(impl Serialize + Sync),
     wait: Duration,
 ) -> Result<T, CallError> {
-    let addr = setup.resolve(&to.host, to.port).await.map_err(CallError::Unreachable)?;
+    let addr = setup.resolve(&to.host, to.port).await;
+    let addr = addr.map_err(|error| CallError::Unreachable(error.to_string()))?;
     let body = serde_json::to_vec(request).expect("a request can be written as JSON");
     let signed = setup.auth().sign(Release::NEWEST, MSG_TYPE, &body, UID_ANY).await;
     let block = signed.map_err(|error| CallError::Unreachable(error.to_string()))?;
@@ -274,7 +281,8 @@ pub(super) async fn call_unsigned<E: Env, T: DeserializeOwned>(
     request: &impl Serialize,
     wait: Duration,
 ) -> Result<T, CallError> {
-    let addr = setup.resolve(&to.host, to.port).await.map_err(CallError::Unreachable)?;
+    let addr = setup.resolve(&to.host, to.port).await;
+    let addr = addr.map_err(|error| CallError::Unreachable(error.to_string()))?;
     let body = serde_json::to_vec(request).expect("a request can be written as JSON");
     exchange(setup.env(), addr, (None, &body), wait).await.map(|(reply, _)| reply)
 }

@@ -1,5 +1,12 @@
 //! The errors of `admin`.
 
+use std::io;
+
+use flurm_base::BoxError;
+use flurm_model::CodecError;
+
+use super::{CallError, ClientError};
+
 /// Why a daemon refuses an administrative request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
@@ -21,8 +28,8 @@ pub(crate) enum RequestError {
     #[error("{}", super::RefusalCode::UnknownToDaemon.encode())]
     Unknown(#[source] serde_json::Error),
     /// Reported by the daemon's `Executable`.
-    #[error("{0}")]
-    Executable(String),
+    #[error(transparent)]
+    Executable(BoxError),
     #[error("uid {0} has too many requests in progress; try again later")]
     TooManyRequests(u32),
     /// The credential was refused.
@@ -30,4 +37,60 @@ pub(crate) enum RequestError {
     Unauthenticated(String),
 }
 
-flurm_base::into_string!(RequestError);
+/// Why a backup cannot be downloaded or read.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    #[error("not a FLURM backup")]
+    NotABackup,
+    #[error("the backup has the format of a newer release")]
+    NewerFormat,
+    #[error("the backup is damaged or incomplete")]
+    Damaged,
+    #[error("could not write the file: {0}")]
+    Write(#[source] io::Error),
+    #[error("the transfer was interrupted; see the controller's log")]
+    Interrupted,
+    /// A record cannot be decoded.
+    #[error(transparent)]
+    Record(flurm_base::codec::Error),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the state in the backup cannot be read: {0}")]
+    State(#[from] CodecError),
+    #[error("the backup has no header")]
+    NoHeader,
+    /// Why each controller gave none.
+    #[error("{}", .0.join("; "))]
+    NoSource(Vec<String>),
+}
+
+/// Why a rolling reload or a finalization stops.
+#[derive(Debug, thiserror::Error)]
+pub enum RolloutError {
+    #[error("no state digest from {0}")]
+    NoDigest(String),
+    #[error("after reloading {name}: {source}")]
+    AfterReload { name: String, source: Box<Self> },
+    #[error("the state of {0} differs from the leader's")]
+    Diverged(String),
+    #[error("{name}: {source}")]
+    Daemon { name: String, source: Box<Self> },
+    #[error("it has not reloaded")]
+    NotReloaded,
+    #[error("it has reloaded, but is not ready")]
+    NotReady,
+    #[error("it does not respond after its reload: {0}")]
+    Silent(#[source] CallError),
+    #[error("it could not execute the installed binary; see its log")]
+    ExecFailed,
+    #[error("{}", .0.join("; "))]
+    Unhealthy(Vec<String>),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("not every daemon supports cluster version {target}; upgrade {names} first")]
+    Outdated { target: u8, names: String },
+    #[error("the cluster is not healthy: {}", .0.join("; "))]
+    NotHealthy(Vec<String>),
+}

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use flurm_ctld::events::{Cursor, Event, EventsError, Filter, Since};
+use flurm_query::events::{Cursor, Event, EventsError, Filter, Since};
 use flurm_rt::Env;
 use flurm_wire::Errno;
 use futures_util::future::join_all;

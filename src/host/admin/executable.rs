@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use flurm_base::Time;
+use flurm_base::{BoxError, Time};
 use flurm_model::{CLUSTER_VERSION_OLDEST, FORMAT_VERSION};
 use flurm_raft::{ApplyProgress, Pending};
 use serde::{Deserialize, Serialize};
@@ -82,11 +82,11 @@ pub trait Executable: Send + Sync + 'static {
     }
 
     /// Has the installed executable validate this daemon's arguments and configuration.
-    fn check_installed(&self) -> Pending<'_, Result<Build, String>>;
+    fn check_installed(&self) -> Pending<'_, Result<Build, BoxError>>;
 
     /// Keeps the listening sockets open, and arranges for the installed executable to run as soon
     /// as the daemon has ended.
-    fn prepare_exec(&self) -> Result<(), String>;
+    fn prepare_exec(&self) -> Result<(), BoxError>;
 }
 
 /// A daemon of this name that is part of another program, and cannot be replaced.
@@ -98,12 +98,12 @@ impl Executable for Linked {
         Build::of(self.0)
     }
 
-    fn check_installed(&self) -> Pending<'_, Result<Build, String>> {
+    fn check_installed(&self) -> Pending<'_, Result<Build, BoxError>> {
         Box::pin(async { self.prepare_exec().map(|()| self.running()) })
     }
 
-    fn prepare_exec(&self) -> Result<(), String> {
-        Err(format!("this {} is part of another program; restart that", self.0))
+    fn prepare_exec(&self) -> Result<(), BoxError> {
+        Err(format!("this {} is part of another program; restart that", self.0).into())
     }
 }
 

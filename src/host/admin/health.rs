@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flurm_model::CLUSTER_VERSION_OLDEST;
 use flurm_rt::Env;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -154,7 +155,7 @@ impl Health {
         let mut health = Self {
             quorum: reports().any(|status| status.daemon.is_ready),
             leader: leader.as_ref().map(|leader| leader.endpoint.name.clone()),
-            voters: head.map(|head| voter_names(head, &members)),
+            voters: head.map(|head| head.voter_names.clone()),
             changing_members: head.is_some_and(|head| head.changing_members),
             term: reports().map(|status| status.term).max().unwrap_or(0),
             epoch: reports().map(|status| status.epoch).max().unwrap_or(0),
@@ -163,6 +164,14 @@ impl Health {
         };
         if !health.quorum {
             health.problems.push(without_quorum(&members));
+        }
+        if health.quorum && health.cluster_version < CLUSTER_VERSION_OLDEST {
+            health.problems.push(format!(
+                "cluster version {} is below {CLUSTER_VERSION_OLDEST}, from which this release \
+                 serves: stop all controllers and start them with this release, or first upgrade \
+                 to 0.4.0 and finalize",
+                health.cluster_version
+            ));
         }
         let has_quorum = health.quorum;
         let problems = members.iter().filter_map(|member| problem(member, head, has_quorum));
@@ -176,17 +185,6 @@ impl Health {
         }
         Self { healthy: health.problems.is_empty(), controllers: members, ..health }
     }
-}
-
-/// A leader of an older release reports only IDs.
-fn voter_names(leader: &ControllerStatus, members: &[Member]) -> Vec<String> {
-    if !leader.voter_names.is_empty() {
-        return leader.voter_names.clone();
-    }
-    let voters = members.iter().filter(|member| member.voter);
-    let mut names: Vec<String> = voters.map(|member| member.endpoint.name.clone()).collect();
-    names.sort();
-    names
 }
 
 fn without_quorum(members: &[Member]) -> String {
@@ -264,6 +262,7 @@ mod tests {
             id,
             role: role.to_owned(),
             voters: vec![1, 2, 3],
+            cluster_version: CLUSTER_VERSION_OLDEST,
             last_log: applied,
             applied,
             ..ControllerStatus::default()

@@ -13,7 +13,6 @@ use crate::setup::Setup;
 
 /// A request to a witness, with the type of its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LeaseAction {
     /// From the holder: whether the lease is granted.
     Renew,
@@ -55,7 +54,6 @@ pub(crate) struct Renewal {
 
 /// The reason for which a node daemon turns to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LeaseReport {
     /// A witness has granted the holder nothing for the lease's duration.
     Overdue,

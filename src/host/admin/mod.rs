@@ -18,12 +18,14 @@ mod refusal;
 pub mod upgrade;
 pub mod user;
 
-pub use client::{CallError, Client};
-pub(crate) use client::{call_as, controllers, reaches_version};
+pub use client::{CallError, Client, ClientError};
+pub(crate) use client::{call_as, controllers};
 pub use executable::{Build, Executable, Linked, Liveness};
 pub(crate) use executable::{check_installed, describe};
 pub use protocol::{
     ControllerStatus, DaemonInfo, DaemonList, Daemons, DigestCheck, Endpoint, Request, Verification,
 };
-pub(crate) use protocol::{Json, MSG_TYPE, NODE_NAMES_MAX, json, parse, parse_newer, send_reply};
+pub(crate) use protocol::{
+    Json, MSG_TYPE, NODE_NAMES_MAX, json, json_of, parse, parse_newer, send_reply,
+};
 pub use refusal::RefusalCode;

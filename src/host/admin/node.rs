@@ -19,8 +19,8 @@ pub(crate) struct NodeRequest {
 /// A query, with the type of its reply. Add only variants, and fields that have a default.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum NodeQuery {
-    /// `Result<Option<`[`FileChunk`]`>, QueryError>`; `None` while there is no file.
-    Output(FileQuery),
+    /// `Result<Option<`[`FileChunk`]`>, QueryError>`; `None` if the attempt's files are not recorded.
+    RecordedOutput(FileQuery),
     /// `Option<`[`flurm_node::usage::Series`]`>`, of the job's last attempt there.
     Usage(JobId),
     /// [`flurm_ctld::idle_gpus::NodeReport`].
@@ -31,26 +31,41 @@ pub(crate) enum NodeQuery {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FileQuery {
     pub(crate) job: JobId,
-    /// An attempt that may not have opened the file yet, which would then be that of an earlier one.
-    pub(crate) starting: Option<AttemptId>,
-    pub(crate) uid: u32,
-    pub(crate) gid: u32,
-    /// Used if the node does not know the user.
-    pub(crate) groups: Vec<u32>,
-    /// The parts of the path between which the node's name or host name stands.
-    pub(crate) path: Vec<String>,
-    /// The inode and offset to continue at; `None` for the last bytes. Another or a shorter file is read
-    /// from its start.
-    pub(crate) position: Option<(u64, u64)>,
+    /// 0 for the last one, if accounting does not know it.
+    pub(crate) attempt: AttemptId,
+    pub(crate) owner: u32,
+    /// The user with whose rights the file is read.
+    pub(crate) reader: u32,
+    /// That user's primary and other groups, for a node that does not know the user.
+    pub(crate) groups: Option<(u32, Vec<u32>)>,
+    /// Whether the viewer may see bytes that the attempt has not written.
+    pub(crate) may_see_all: bool,
+    pub(crate) is_error: bool,
+    /// Where to continue; `None` for the last bytes.
+    pub(crate) cursor: Option<Cursor>,
 }
 
+/// A position in the output of a job. The default is its start.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Cursor {
+    pub(crate) attempt: u64,
+    pub(crate) inode: u64,
+    pub(crate) offset: u64,
+}
+
+/// A part of the output. Its offsets count from the job's first byte in the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FileChunk {
     pub(crate) path: String,
-    pub(crate) inode: u64,
+    pub(crate) has_error_file: bool,
+    /// Whether something has written to the file since the attempt ended.
+    pub(crate) has_changed: bool,
+    /// Whether it begins another file than that of the cursor, or a truncated one.
+    pub(crate) is_reset: bool,
     pub(crate) size: u64,
     pub(crate) offset: u64,
-    pub(crate) length: u64,
+    /// The position after the data.
+    pub(crate) next: Cursor,
     /// In base64.
     pub(crate) data: String,
 }

@@ -61,10 +61,10 @@ pub enum Request {
     Clock,
     /// A controller: the next events; see [`super::events`].
     Events(super::events::Poll),
-    /// A controller: a `Result` of [`flurm_ctld::inspect::Reply`] or
-    /// [`flurm_ctld::inspect::QueryError`].
-    Inspect(flurm_ctld::inspect::Query),
-    /// The leader: [`flurm_ctld::Inventory`].
+    /// A controller: a `Result` of [`flurm_query::inspect::Reply`] or
+    /// [`flurm_query::inspect::QueryError`].
+    Inspect(flurm_query::inspect::Query),
+    /// The leader: [`flurm_query::Inventory`].
     Nodes,
     /// The leader: change nodes. `()`.
     ChangeNodes {
@@ -93,8 +93,8 @@ pub enum Request {
         /// The observation.
         report: super::lease::LeaseReport,
     },
-    /// A controller: [`flurm_ctld::goodput::Report`].
-    Goodput(flurm_ctld::goodput::Query),
+    /// A controller: [`flurm_query::goodput::Report`].
+    Goodput(flurm_query::goodput::Query),
     /// A controller: `Result<`[`flurm_ctld::explain::Forecasts`]`, QueryError>` for a job ID expression.
     Forecast(String),
 }
@@ -146,15 +146,13 @@ pub struct Daemons {
 
 /// The reply to [`Request::Daemons`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DaemonList {
     /// The other daemons.
     #[serde(flatten)]
     pub daemons: Daemons,
-    /// The names of the responding nodes that run slurmd. `None` from a controller of 0.2.0, which
-    /// lists them with the others.
+    /// The names of the responding nodes that run slurmd.
     #[serde(default)]
-    pub slurmd_nodes: Option<Vec<String>>,
+    pub slurmd_nodes: Vec<String>,
 }
 
 /// The last comparison of state digests.
@@ -228,6 +226,11 @@ pub(crate) type Json = Result<serde_json::Value, String>;
 
 pub(crate) fn json(value: impl Serialize) -> Json {
     serde_json::to_value(value).map_err(|error| error.to_string())
+}
+
+/// Like [`json`], for the result of an operation. The reply carries the text of an error.
+pub(crate) fn json_of(result: Result<impl Serialize, impl ToString>) -> Json {
+    json(result.map_err(|error| error.to_string())?)
 }
 
 /// Decodes an authenticated request, and checks that its sender may make it.

@@ -5,7 +5,6 @@
 
 /// A refusal that a caller handles, instead of only showing it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RefusalCode {
     /// The daemon is of an earlier release than the request.
     UnknownToDaemon,

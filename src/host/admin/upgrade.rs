@@ -7,6 +7,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::future::join_all;
 use serde::Serialize;
 
+use super::error::RolloutError;
 use super::health::{self, Health};
 use super::{Build, CallError, Client, DaemonInfo, DaemonList, Endpoint, Request, Verification};
 
@@ -22,36 +23,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The reasons for which a node is not asked.
 const SLURMD: &str = "runs slurmd";
 const ABSENT: &str = "not responding or powered down";
-
-/// Why a rolling reload stops.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RolloutError {
-    #[error("no state digest from {0}")]
-    NoDigest(String),
-    #[error("after reloading {name}: {source}")]
-    AfterReload { name: String, source: Box<Self> },
-    #[error("the state of {0} differs from the leader's")]
-    Diverged(String),
-    #[error("{name}: {source}")]
-    Daemon { name: String, source: Box<Self> },
-    #[error("it has not reloaded")]
-    NotReloaded,
-    #[error("it has reloaded, but is not ready")]
-    NotReady,
-    #[error("it does not respond after its reload: {0}")]
-    Silent(#[source] CallError),
-    #[error("it could not execute the installed binary; see its log")]
-    ExecFailed,
-    #[error("{}", .0.join("; "))]
-    Unhealthy(Vec<String>),
-    /// No controller answered the request for state digests.
-    #[error("{0}")]
-    Verification(String),
-    #[error(transparent)]
-    Call(#[from] CallError),
-}
-
-flurm_base::into_string!(RolloutError);
 
 /// A daemon and its version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -96,7 +67,7 @@ impl Versions {
 ///
 /// # Errors
 /// No controller responds.
-pub async fn versions<E: Env>(client: &Client<E>) -> Result<Versions, String> {
+pub async fn versions<E: Env>(client: &Client<E>) -> Result<Versions, RolloutError> {
     let DaemonList { daemons: others, slurmd_nodes } =
         client.ask(&Request::Daemons, INFO_WAIT).await?;
     let health = health::survey(client).await;
@@ -117,9 +88,7 @@ pub async fn versions<E: Env>(client: &Client<E>) -> Result<Versions, String> {
             }
         }
     }
-    for (names, cause) in
-        [(slurmd_nodes.unwrap_or_default(), SLURMD), (others.absent_nodes, ABSENT)]
-    {
+    for (names, cause) in [(slurmd_nodes, SLURMD), (others.absent_nodes, ABSENT)] {
         let skipped = |name| Daemon { kind: "node", name, build: None, error: Some(cause.into()) };
         daemons.extend(names.into_iter().map(skipped));
     }
@@ -134,16 +103,15 @@ async fn info<E: Env>(client: &Client<E>, daemon: &Endpoint) -> Result<DaemonInf
 ///
 /// # Errors
 /// A daemon is older, or a controller does not respond.
-pub async fn finalize<E: Env>(client: &Client<E>, versions: &Versions) -> Result<u8, String> {
+pub async fn finalize<E: Env>(client: &Client<E>, versions: &Versions) -> Result<u8, RolloutError> {
     let outdated: Vec<&str> = versions.outdated().map(|daemon| daemon.name.as_str()).collect();
     if !outdated.is_empty() && !flurm_base::planted::is("host_finalizes_unasked") {
-        return Err(format!(
-            "not every daemon supports cluster version {}; upgrade {} first",
-            versions.target(),
-            outdated.join(", ")
-        ));
+        return Err(RolloutError::Outdated {
+            target: versions.target(),
+            names: outdated.join(", "),
+        });
     }
-    client.ask(&Request::Finalize, LEADER_WAIT).await
+    Ok(client.ask(&Request::Finalize, LEADER_WAIT).await?)
 }
 
 /// One run of `flurm upgrade apply`.
@@ -163,14 +131,15 @@ impl<E: Env> Rollout<'_, E> {
     ///
     /// # Errors
     /// Names the first daemon that is not healthy. The later ones are unchanged.
-    pub async fn run(&self) -> Result<(), String> {
+    pub async fn run(&self) -> Result<(), RolloutError> {
         let health = health::survey(self.client).await;
         if !health.healthy {
-            return Err(format!("the cluster is not healthy: {}", health.problems.join("; ")));
+            return Err(RolloutError::NotHealthy(health.problems));
         }
         let version = health.cluster_version;
-        let mut listed: DaemonList = self.client.ask(&Request::Daemons, INFO_WAIT).await?;
-        for storage in &listed.daemons.storage {
+        let DaemonList { daemons: others, slurmd_nodes } =
+            self.client.ask(&Request::Daemons, INFO_WAIT).await?;
+        for storage in &others.storage {
             match info(self.client, storage).await {
                 Err(CallError::Foreign | CallError::NoReply(_)) => {
                     (self.progress)(format!("{}: skipped, not a flurmdbd", storage.name));
@@ -179,10 +148,6 @@ impl<E: Env> Rollout<'_, E> {
             }
         }
         self.reload_controllers(health).await?;
-        if listed.slurmd_nodes.is_none() {
-            listed = self.client.ask(&Request::Daemons, INFO_WAIT).await?;
-        }
-        let (others, slurmd_nodes) = (listed.daemons, listed.slurmd_nodes.unwrap_or_default());
         // The first node alone, so that a bad installation costs one node.
         let (first, rest) = others.nodes.split_at(others.nodes.len().min(1));
         for batch in std::iter::once(first).chain(rest.chunks(self.batch.max(1))) {
@@ -210,12 +175,7 @@ impl<E: Env> Rollout<'_, E> {
                     Err(RolloutError::Unhealthy(health.problems))
                 }
             };
-            let verified = async || match self
-                .client
-                .ask(&Request::Verify, LEADER_WAIT)
-                .await
-                .map_err(RolloutError::Verification)?
-            {
+            let verified = async || match self.client.ask(&Request::Verify, LEADER_WAIT).await? {
                 Verification { silent, .. } if !silent.is_empty() => {
                     Err(RolloutError::NoDigest(silent.join(", ")))
                 }

@@ -6,7 +6,6 @@ use crate::auth::jose;
 
 /// A request that is newer than [`super::Request`], with the type of its reply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum UserRequest {
     /// `Result<`[`Output`]`, QueryError>`.
     Output(OutputQuery),
@@ -17,7 +16,6 @@ pub enum UserRequest {
 /// Selects a part of a job's output. The controller derives the path from the job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct OutputQuery {
     /// A job ID expression.
     pub id: String,
@@ -32,7 +30,6 @@ pub struct OutputQuery {
 /// A part of a job's output.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Output {
     /// The job's state before the file was read.
     pub state: String,
@@ -54,6 +51,8 @@ pub struct Output {
     pub size: u64,
     /// Whether they begin another file than that of the query's cursor, or a truncated one.
     pub is_reset: bool,
+    /// Why the file may hold another job's output.
+    pub warning: Option<String>,
 }
 
 impl Output {
@@ -66,7 +65,6 @@ impl Output {
 /// A single-use link to the dashboard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct SignInLink {
     /// `DashboardURL`.
     pub url: Option<String>,

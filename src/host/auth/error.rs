@@ -1,22 +1,23 @@
 //! The errors of `auth`.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use flurm_base::BoxError;
 use flurm_wire::DecodeError;
 
-use super::jose::TokenError;
+use super::jose::{RSA_BITS_MAX, TokenError};
 use super::keyring::KEY_BYTES_MIN;
 use super::munge::MungeError;
 use super::settings::TTL_MAX_S;
 
 /// Why authentication keys cannot be loaded.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum KeyError {
+pub enum KeyError {
     #[error("could not copy {path}: {source}")]
     Copy { path: PathBuf, source: io::Error },
-    #[error("{path}: {reason}")]
-    Invalid { path: PathBuf, reason: String },
+    #[error("{path}: {source}")]
+    Invalid { path: PathBuf, source: Box<Self> },
     #[error("no slurm.key and no slurm.jwks")]
     NoFile,
     #[error("a key of {0} bytes, {KEY_BYTES_MIN} are needed")]
@@ -36,17 +37,54 @@ pub(crate) enum KeyError {
          or in /etc/slurm"
     )]
     NotFound,
+    #[error("line {0}: a key without kid")]
+    NoKeyId(usize),
+    #[error("line 1: there are no keys")]
+    NoKeys,
+    #[error("line {line}: key {name:?}: {source}")]
+    Entry { line: usize, name: String, source: Box<Self> },
+    #[error("duplicate kid")]
+    DuplicateId,
+    #[error("{0} must be {1}")]
+    Field(&'static str, &'static str),
+    #[error("{0} is not base64url")]
+    Base64(&'static str),
+    #[error("there are two default keys")]
+    TwoDefaults,
+    #[error("exp is not a number")]
+    Expiry,
+    #[error("no modulus or exponent (n, e)")]
+    NoPublicKey,
+    #[error("{0} is over {RSA_BITS_MAX} bits")]
+    TooLarge(&'static str),
+    #[error("{0}: {1}")]
+    Number(&'static str, #[source] BoxError),
+    #[error(transparent)]
+    Rsa(#[from] rsa::Error),
+    #[error(
+        "{0}: the secret must be one word of at least {min} characters",
+        min = super::jwt::KEY_BYTES_MIN
+    )]
+    Secret(PathBuf),
 }
 
-flurm_base::into_string!(KeyError);
+impl KeyError {
+    /// Names the file in which the error is.
+    pub(super) fn in_file(self, path: &Path) -> Self {
+        Self::Invalid { path: path.to_owned(), source: Box::new(self) }
+    }
+
+    /// Names the entry of a key set in which the error is.
+    pub(super) fn in_entry(self, line: usize, name: &str) -> Self {
+        Self::Entry { line, name: name.to_owned(), source: Box::new(self) }
+    }
+}
 
 /// An invalid or unsupported authentication setting.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SettingsError {
+pub enum SettingsError {
     #[error("AuthAltTypes=auth/jwt needs AuthAltParameters=jwt_key= or jwks=")]
     NoJwtKey,
-    #[error("{key}={name} is not supported")]
-    Unsupported { key: String, name: String },
     #[error("AuthType=auth/jwt: daemons cannot sign with it; use AuthAltTypes=auth/jwt")]
     JwtAsPrimary,
     #[error("AuthType={0}: unknown type")]
@@ -63,11 +101,9 @@ pub(crate) enum SettingsError {
     HashPlugin(String),
 }
 
-flurm_base::into_string!(SettingsError);
-
 /// Why a credential cannot be signed or verified.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CredentialError {
+pub enum CredentialError {
     #[error("CredType=cred/none cannot carry addresses")]
     Unsigned,
     #[error("the token has no sbcast claim")]
@@ -88,6 +124,8 @@ pub(crate) enum CredentialError {
     Token(#[from] TokenError),
     #[error(transparent)]
     Decode(#[from] DecodeError),
+    #[error("the credential type is not {0}")]
+    OtherType(&'static str),
+    #[error("the credential is a token of auth/slurm")]
+    UnexpectedToken,
 }
-
-flurm_base::into_string!(CredentialError);

@@ -11,12 +11,14 @@ use rsa::{BoxedUint, Pkcs1v15Sign, PublicKey};
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
+use super::error::KeyError;
+
 /// Maximum token length in bytes; ample for a job credential with a group list.
 pub const TOKEN_BYTES_MAX: usize = 1 << 20;
 /// Size limit of a token's header, which is parsed before the signature is checked.
 const HEADER_BYTES_MAX: usize = 32 << 10;
 /// Largest RSA modulus used, bits.
-const RSA_BITS_MAX: usize = 8192;
+pub(super) const RSA_BITS_MAX: usize = 8192;
 /// Smallest RSA modulus used, bits (RFC 7518 section 3.3).
 const RSA_BITS_MIN: usize = 2048;
 /// PKCS #1 `DigestInfo` prefix for SHA-256 (RFC 8017 section 9.2, note 1).
@@ -46,6 +48,9 @@ pub enum TokenError {
     /// `exp` is in the past.
     #[error("token expired")]
     Expired,
+    /// `nbf` is in the future.
+    #[error("token is not valid yet")]
+    NotYetValid,
     /// A claim is missing or invalid.
     #[error("token has a missing or invalid {0} claim")]
     Claim(&'static str),
@@ -127,7 +132,7 @@ impl<'a> Unverified<'a> {
 }
 
 /// The claims of a verified token.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claims(Map<String, Value>);
 
 impl Claims {
@@ -171,20 +176,20 @@ pub struct RsaKey(PublicKey);
 
 impl RsaKey {
     /// From modulus and exponent as a JSON web key carries them (RFC 7518 section 6.3.1).
-    pub fn from_jwk(modulus: &str, exponent: &str) -> Result<Self, String> {
-        let number = |text: &str, what: &str| {
-            let bytes = unbase64(text).ok_or_else(|| format!("{what} is not base64url"))?;
+    pub fn from_jwk(modulus: &str, exponent: &str) -> Result<Self, KeyError> {
+        let number = |text: &str, what: &'static str| {
+            let bytes = unbase64(text).ok_or(KeyError::Base64(what))?;
             if bytes.len() * 8 > RSA_BITS_MAX {
-                return Err(format!("{what} is over {RSA_BITS_MAX} bits"));
+                return Err(KeyError::TooLarge(what));
             }
             let bits = u32::try_from(bytes.len() * 8).expect("bounded by RSA_BITS_MAX");
-            BoxedUint::from_be_slice(&bytes, bits).map_err(|error| format!("{what}: {error}"))
+            BoxedUint::from_be_slice(&bytes, bits)
+                .map_err(|error| KeyError::Number(what, error.into()))
         };
         let (modulus, exponent) =
             (number(modulus, "the modulus")?, number(exponent, "the exponent")?);
         let sizes = RSA_BITS_MIN..=RSA_BITS_MAX;
-        let key = PublicKey::new_with_size_limits(modulus, exponent, sizes);
-        key.map(Self).map_err(|error| error.to_string())
+        Ok(Self(PublicKey::new_with_size_limits(modulus, exponent, sizes)?))
     }
 }
 
@@ -274,7 +279,7 @@ mod tests {
         assert!(RsaKey::from_jwk(&long(256), "AQAB").is_ok());
         assert!(RsaKey::from_jwk(&long(255), "AQAB").is_err());
         assert!(RsaKey::from_jwk(&long(2048), "AQAB").is_err());
-        assert!(RsaKey::from_jwk("!", "AQAB").unwrap_err().contains("base64url"));
+        assert!(RsaKey::from_jwk("!", "AQAB").unwrap_err().to_string().contains("base64url"));
         assert!(RsaKey::from_jwk(&long(256), "").is_err());
         assert!(RsaKey::from_jwk(&long(256), "AQ").is_err(), "an exponent of 1 signs nothing");
     }

@@ -1,21 +1,25 @@
 //! JSON Web Tokens for auth/jwt (`src/plugins/auth/jwt/auth_jwt.c`): HS256 with the controllers'
 //! key, or RS256 with an external issuer's public keys.
 //!
-//! The user is taken from `sun`, `username` or the `userclaimfield` claim, in that order; `exp` is
-//! Unix time. These are bearer tokens and do not cover the message body.
+//! The user is taken from the `userclaimfield` claim, `sun` or `username`, in that order; `exp` and
+//! `nbf` are Unix time. These are bearer tokens and do not cover the message body.
 
 use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use serde_json::Value;
 
-use crate::auth::jose::{RsaKey, TokenError, Unverified, sign_hs256};
+use crate::auth::error::KeyError;
+use crate::auth::jose::{Claims, RsaKey, TokenError, Unverified, sign_hs256};
 use crate::auth::keyring::jwk_list;
 
 /// Shortest HS256 key accepted, in bytes (RFC 7518 section 3.2 asks for the hash's length).
 pub const KEY_BYTES_MIN: usize = 32;
 /// Maximum lifespan of an issued token, seconds; excludes Slurm's `NO_VAL` and `INFINITE`.
 const LIFESPAN_SECS_MAX: u32 = i32::MAX as u32;
+
+/// How far an issuer's clock may be ahead, seconds (RFC 7519 section 4.1.5).
+const LEEWAY_SECS: i64 = 5;
 
 /// The user and expiry of a verified token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +28,8 @@ pub struct Bearer {
     pub user_name: String,
     /// Expiry time.
     pub expires: Time,
+    /// All claims.
+    pub claims: Claims,
 }
 
 /// The public keys of `AuthAltParameters=jwks=`, by name.
@@ -39,11 +45,11 @@ impl std::fmt::Debug for PublicKeys {
 impl PublicKeys {
     /// Parses a JWKS. As in Slurm, it keeps the keys for RS256 and the RSA keys without `alg`,
     /// which RFC 7517 section 4.4 makes optional.
-    pub fn from_jwks(bytes: &[u8]) -> Result<Self, String> {
+    pub fn from_jwks(bytes: &[u8]) -> Result<Self, KeyError> {
         let mut keys = BTreeMap::new();
         for (line, key) in jwk_list(bytes)? {
             let text = |field: &str| key.get(field).and_then(Value::as_str);
-            let name = text("kid").ok_or_else(|| format!("line {line}: a key without kid"))?;
+            let name = text("kid").ok_or(KeyError::NoKeyId(line))?;
             let is_rsa = text("kty") == Some("RSA");
             if !text("alg").map_or(is_rsa, |alg| alg.eq_ignore_ascii_case("RS256")) {
                 tracing::info!("ignoring key {name:?}, which is not for RS256");
@@ -51,7 +57,7 @@ impl PublicKeys {
             }
             let public = match (text("n"), text("e")) {
                 (Some(modulus), Some(exponent)) => RsaKey::from_jwk(modulus, exponent),
-                _ => Err("no modulus or exponent (n, e)".to_owned()),
+                _ => Err(KeyError::NoPublicKey),
             };
             let public = match public {
                 Ok(public) => public,
@@ -60,7 +66,7 @@ impl PublicKeys {
                     tracing::warn!("ignoring key {name:?}: {reason}");
                     continue;
                 }
-                Err(reason) => return Err(format!("line {line}: key {name:?}: {reason}")),
+                Err(reason) => return Err(reason.in_entry(line, name)),
             };
             // The first key with a given ID wins, as in Slurm.
             keys.entry(name.to_owned()).or_insert(public);
@@ -76,8 +82,42 @@ pub struct JwtKeys {
     pub shared: Option<Vec<u8>>,
     /// RS256 keys (`jwks=`).
     pub public: Option<PublicKeys>,
+    /// The claims that a token must have.
+    pub rules: ClaimRules,
+}
+
+/// The options of `AuthAltParameters` that concern claims.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClaimRules {
     /// `userclaimfield=`.
     pub user_claim: Option<String>,
+    /// `issuer=`: the required `iss`.
+    pub issuer: Option<String>,
+    /// `audience=`: a required entry of `aud`.
+    pub audience: Option<String>,
+}
+
+impl ClaimRules {
+    /// Returns the user of claims that hold at `now` (RFC 7519 section 4.1).
+    fn check<'a>(&self, claims: &'a Claims, now: Time) -> Result<&'a str, TokenError> {
+        if let Some(start) = claims.get("nbf")
+            && start.as_f64().ok_or(TokenError::Claim("nbf"))? > (now.secs() + LEEWAY_SECS) as f64
+        {
+            return Err(TokenError::NotYetValid);
+        }
+        if self.issuer.is_some() && claims.text("iss") != self.issuer.as_deref() {
+            return Err(TokenError::Claim("iss"));
+        }
+        let is_for = |audience: &str| match claims.get("aud") {
+            Some(Value::Array(all)) => all.iter().any(|it| it == audience),
+            one => one.is_some_and(|it| it == audience),
+        };
+        if !self.audience.as_deref().is_none_or(is_for) {
+            return Err(TokenError::Claim("aud"));
+        }
+        let fields = self.user_claim.as_deref().into_iter().chain(["sun", "username"]);
+        fields.filter_map(|field| claims.text(field)).next().ok_or(TokenError::Claim("sun"))
+    }
 }
 
 impl std::fmt::Debug for JwtKeys {
@@ -89,7 +129,7 @@ impl std::fmt::Debug for JwtKeys {
 }
 
 impl JwtKeys {
-    /// Verifies signature and expiry, and returns the token's user.
+    /// Verifies the signature and the claims, and returns the token's user.
     pub fn verify(&self, token: &str, now: Time) -> Result<Bearer, TokenError> {
         let token = Unverified::split(token)?;
         let algorithm = token.algorithm().to_owned();
@@ -106,26 +146,41 @@ impl JwtKeys {
         if expires < now {
             return Err(TokenError::Expired);
         }
-        let own_field = self.user_claim.as_deref().and_then(|field| claims.text(field));
-        let name = claims.text("sun").or_else(|| claims.text("username")).or(own_field);
-        let user_name = name.ok_or(TokenError::Claim("sun"))?.to_owned();
-        Ok(Bearer { user_name, expires })
+        let user_name = self.rules.check(&claims, now)?.to_owned();
+        Ok(Bearer { user_name, expires, claims })
     }
 
     /// Issues a token for `scontrol token`; `None` without a key or for an invalid lifespan.
     pub fn issue(&self, user_name: &str, now: Time, lifespan_s: u32) -> Option<String> {
+        self.issue_with(serde_json::json!({}), user_name, now, lifespan_s)
+    }
+
+    /// Like [`Self::issue`], with an object of further `claims`.
+    pub(crate) fn issue_with(
+        &self,
+        mut claims: Value,
+        user_name: &str,
+        now: Time,
+        lifespan_s: u32,
+    ) -> Option<String> {
         if lifespan_s == 0 || lifespan_s > LIFESPAN_SECS_MAX {
             return None;
         }
-        let claims = serde_json::json!({
-            "exp": now.secs() + i64::from(lifespan_s), "iat": now.secs(), "sun": user_name,
-        });
+        claims["exp"] = (now.secs() + i64::from(lifespan_s)).into();
+        (claims["iat"], claims["sun"]) = (now.secs().into(), user_name.into());
+        for (name, value) in [("iss", &self.rules.issuer), ("aud", &self.rules.audience)] {
+            if let Some(value) = value {
+                claims[name] = value.as_str().into();
+            }
+        }
         Some(sign_hs256(None, &claims, self.shared.as_ref()?))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     const NOW: Time = Time::from_secs(1_000);
@@ -212,7 +267,7 @@ mod tests {
         assert_eq!(user(&issuer(), NO_ALG), Ok("ada".into()));
         let others = r#"{"keys":[{"kty":"EC","kid":"a"},{"kty":"oct","kid":"b","k":"AQAB"},
             {"kty":"RSA","alg":"RSA-OAEP","kid":"c"},{"kty":"RSA","kid":"d","e":"AQAB","n":"AQAB"}]}"#;
-        assert_eq!(PublicKeys::from_jwks(others.as_bytes()), Ok(PublicKeys::default()));
+        assert_eq!(PublicKeys::from_jwks(others.as_bytes()).unwrap(), PublicKeys::default());
     }
 
     #[test]
@@ -229,10 +284,42 @@ mod tests {
     #[test]
     fn a_site_may_name_the_claim_that_holds_the_user() {
         assert_eq!(user(&issuer(), CLAIM), Err(TokenError::Claim("sun")));
-        let field = |name: &str| JwtKeys { user_claim: Some(name.into()), ..issuer() };
+        let field = |name: &str| {
+            let rules = ClaimRules { user_claim: Some(name.into()), ..ClaimRules::default() };
+            JwtKeys { rules, ..issuer() }
+        };
         assert_eq!(user(&field("preferred_username"), CLAIM), Ok("cleo".into()));
-        // Slurm's own claims come first.
-        assert_eq!(user(&field("sub"), SECOND), Ok("bob".into()));
+        assert_eq!(user(&field("preferred_username"), SECOND), Ok("bob".into()));
+        // An issuer may let its users choose their `username`.
+        let keys = JwtKeys { shared: ours().shared, ..field("login") };
+        let token = keys.issue_with(json!({ "login": "dan", "username": "root" }), "root", NOW, 9);
+        assert_eq!(user(&keys, &token.unwrap()), Ok("dan".into()));
+    }
+
+    /// RFC 7519, sections 4.1.1, 4.1.3 and 4.1.5.
+    #[test]
+    fn a_token_is_valid_only_from_its_start_and_for_the_required_issuer_and_audience() {
+        let (issuer, audience) = (Some("https://id".to_owned()), Some("hpc".to_owned()));
+        let strict = JwtKeys { rules: ClaimRules { user_claim: None, issuer, audience }, ..ours() };
+        let invalid = |claim| Some(TokenError::Claim(claim));
+        for (claims, refusal) in [
+            (json!({ "iss": "https://id", "aud": "hpc", "nbf": 1_000 }), None),
+            (json!({ "iss": "https://id", "aud": ["wiki", "hpc"], "nbf": 999.5 }), None),
+            (
+                json!({ "iss": "https://id", "aud": "hpc", "nbf": 1_006 }),
+                Some(TokenError::NotYetValid),
+            ),
+            (json!({ "iss": "https://id", "aud": "hpc", "nbf": "soon" }), invalid("nbf")),
+            (json!({ "iss": "https://id", "aud": ["wiki"] }), invalid("aud")),
+            (json!({ "iss": "https://id", "aud": "HPC" }), invalid("aud")),
+            (json!({ "iss": "https://id" }), invalid("aud")),
+            (json!({ "iss": "https://id/", "aud": "hpc" }), invalid("iss")),
+            (json!({ "aud": "hpc" }), invalid("iss")),
+        ] {
+            let token = ours().issue_with(claims.clone(), "ada", NOW, 60).unwrap();
+            assert_eq!(user(&strict, &token).err(), refusal, "{claims}");
+        }
+        assert_eq!(user(&strict, &strict.issue("ada", NOW, 60).unwrap()), Ok("ada".into()));
     }
 
     #[test]
@@ -244,7 +331,7 @@ mod tests {
             (r#"{"keys":[{"alg":"RS256","kid":"a","e":"AQAB"}]}"#, "no modulus"),
             (r#"{"keys":[{"alg":"RS256","kid":"a","e":"AQAB","n":"AQAB"}]}"#, "key \"a\""),
         ] {
-            let found = PublicKeys::from_jwks(text.as_bytes()).unwrap_err();
+            let found = PublicKeys::from_jwks(text.as_bytes()).unwrap_err().to_string();
             assert!(found.contains(complaint), "{found}");
         }
     }

@@ -127,54 +127,52 @@ impl Keyring {
     ) -> Result<Self, KeyError> {
         if let Some(path) = &files.jwks {
             let bytes = read_key_file(env, path, slurm_uid, OTHERS).await?;
-            return Self::from_jwks(&bytes)
-                .map_err(|reason| KeyError::Invalid { path: path.to_path_buf(), reason });
+            return Self::from_jwks(&bytes).map_err(|error| error.in_file(path));
         }
         let path = files.key.as_ref().ok_or(KeyError::NoFile)?;
         let bytes = read_key_file(env, path, slurm_uid, OTHERS).await?;
-        Self::from_key(bytes)
-            .map_err(|reason| KeyError::Invalid { path: path.to_path_buf(), reason })
+        Self::from_key(bytes).map_err(|error| error.in_file(path))
     }
 
     /// One key without a name.
-    pub fn from_key(bytes: Vec<u8>) -> Result<Self, String> {
+    pub fn from_key(bytes: Vec<u8>) -> Result<Self, KeyError> {
         let key = SharedKey { name: None, expires: None, bytes: long_enough(bytes)? };
         Ok(Self { keys: vec![key], default: 0 })
     }
 
     /// Parses a JWKS. Every key must use HS256 and have a unique ID.
-    pub fn from_jwks(bytes: &[u8]) -> Result<Self, String> {
+    pub fn from_jwks(bytes: &[u8]) -> Result<Self, KeyError> {
         let mut keys: Vec<SharedKey> = Vec::new();
         let mut default = None;
         for (line, key) in jwk_list(bytes)? {
             let text = |field: &str| key.get(field).and_then(Value::as_str);
-            let name = text("kid").ok_or_else(|| format!("line {line}: a key without kid"))?;
+            let name = text("kid").ok_or(KeyError::NoKeyId(line))?;
             let name = name.to_owned();
-            let wrong = |what: &str| format!("line {line}: key {name:?}: {what}");
+            let wrong = |error: KeyError| error.in_entry(line, &name);
             if keys.iter().any(|other| other.name.as_deref() == Some(&name)) {
-                return Err(wrong("duplicate kid"));
+                return Err(wrong(KeyError::DuplicateId));
             }
             for (field, wanted) in [("kty", "oct"), ("alg", "HS256")] {
                 if !text(field).is_some_and(|found| found.eq_ignore_ascii_case(wanted)) {
-                    return Err(wrong(&format!("{field} must be {wanted}")));
+                    return Err(wrong(KeyError::Field(field, wanted)));
                 }
             }
-            let bytes = text("k").and_then(unbase64).ok_or_else(|| wrong("k is not base64url"))?;
-            let bytes = long_enough(bytes).map_err(|error| wrong(&error.to_string()))?;
+            let bytes = text("k").and_then(unbase64).ok_or_else(|| wrong(KeyError::Base64("k")))?;
+            let bytes = long_enough(bytes).map_err(wrong)?;
             if text("use").is_some_and(|word| word.eq_ignore_ascii_case("default")) {
                 if default.is_some() {
-                    return Err(wrong("there are two default keys"));
+                    return Err(wrong(KeyError::TwoDefaults));
                 }
                 default = Some(keys.len());
             }
             let expires = match key.get("exp") {
                 None => None,
-                Some(value) => Some(seconds(value).ok_or_else(|| wrong("exp is not a number"))?),
+                Some(value) => Some(seconds(value).ok_or_else(|| wrong(KeyError::Expiry))?),
             };
             keys.push(SharedKey { name: Some(name), expires, bytes });
         }
         if keys.is_empty() {
-            return Err("line 1: there are no keys".into());
+            return Err(KeyError::NoKeys);
         }
         Ok(Self { keys, default: default.unwrap_or(0) })
     }
@@ -293,7 +291,7 @@ mod tests {
 
     const NOW: Time = Time::from_secs(1_000);
 
-    fn set(keys: &[&str]) -> Result<Keyring, String> {
+    fn set(keys: &[&str]) -> Result<Keyring, KeyError> {
         Keyring::from_jwks(format!(r#"{{"keys":[{}]}}"#, keys.join(",")).as_bytes())
     }
 
@@ -339,9 +337,9 @@ mod tests {
         let text =
             format!("{{\n \"note\": [{{\"keys\": 1}}],\n \"keys\": [\n  {a},\n\n  {b}\n ]\n}}\n");
         assert_eq!(key_lines(text.as_bytes()), [4, 6]);
-        let error = Keyring::from_jwks(text.as_bytes()).unwrap_err();
+        let error = Keyring::from_jwks(text.as_bytes()).unwrap_err().to_string();
         assert_eq!(error, "line 6: key \"b\": alg must be HS256");
-        let error = Keyring::from_jwks(b"{\"keys\":\n[\n{,").unwrap_err();
+        let error = Keyring::from_jwks(b"{\"keys\":\n[\n{,").unwrap_err().to_string();
         assert!(error.starts_with("line 3, column 2: invalid JSON"), "{error}");
     }
 
@@ -375,7 +373,7 @@ mod tests {
                 "two default keys",
             ),
         ] {
-            let text = set(&keys).unwrap_err();
+            let text = set(&keys).unwrap_err().to_string();
             assert!(text.contains(complaint), "{text}");
         }
         assert!(Keyring::from_jwks(b"[]").is_err());

@@ -293,16 +293,15 @@ impl<E: Env> Auth<E> {
     }
 
     /// Verifies a proof from [`Auth::prove`]: SlurmUser or root must have signed this challenge.
-    pub async fn check_proof(&self, challenge: &[u8], proof: &str) -> Result<(), String> {
+    pub async fn check_proof(&self, challenge: &[u8], proof: &str) -> Result<(), CredentialError> {
         match self.settings.primary {
             Kind::None | Kind::Jwt => Ok(()),
-            Kind::Munge => Ok(self.check_munge_seal(challenge, proof).await?),
+            Kind::Munge => self.check_munge_seal(challenge, proof).await,
             Kind::Slurm => {
                 let reader = self.settings.own.uid;
                 let now = self.env.clock().wall();
-                let token = self.tokens().verify(proof, &[Context::Peer], reader, now);
-                let token = token.map_err(|error| error.to_string())?;
-                Ok(self.check_sealed(token.uid, &token.payload, challenge)?)
+                let token = self.tokens().verify(proof, &[Context::Peer], reader, now)?;
+                self.check_sealed(token.uid, &token.payload, challenge)
             }
         }
     }
@@ -333,7 +332,7 @@ impl<E: Env> Auth<E> {
         &self,
         credential: &Credential,
         release: Release,
-    ) -> Result<CredentialBody, String> {
+    ) -> Result<CredentialBody, CredentialError> {
         match (self.settings.credential, credential) {
             (CredentialKind::None, Credential::Signed(signed)) => Ok(signed.body.clone()),
             (CredentialKind::Munge, Credential::Signed(signed)) => {
@@ -342,9 +341,9 @@ impl<E: Env> Auth<E> {
                 Ok(signed.body.clone())
             }
             (CredentialKind::Slurm, Credential::Token(token)) => {
-                Ok(self.open_token_credential(token, release)?)
+                self.open_token_credential(token, release)
             }
-            (kind, _) => Err(format!("the credential type is not {}", kind.name())),
+            (kind, _) => Err(CredentialError::OtherType(kind.name())),
         }
     }
 
@@ -354,13 +353,13 @@ impl<E: Env> Auth<E> {
         &self,
         credential: &Credential,
         release: Release,
-    ) -> Result<CredentialBody, String> {
+    ) -> Result<CredentialBody, CredentialError> {
         match credential {
             Credential::Signed(signed) => Ok(signed.body.clone()),
             Credential::Token(token) if self.settings.credential == CredentialKind::Slurm => {
-                Ok(self.open_token_credential(token, release)?)
+                self.open_token_credential(token, release)
             }
-            Credential::Token(_) => Err("the credential is a token of auth/slurm".into()),
+            Credential::Token(_) => Err(CredentialError::UnexpectedToken),
         }
     }
 
@@ -373,14 +372,11 @@ impl<E: Env> Auth<E> {
         body: SbcastBody,
         release: Release,
         reader: u32,
-    ) -> Result<SbcastCredential, String> {
+    ) -> Result<SbcastCredential, CredentialError> {
         let bytes = body.signed_bytes(release);
         let signature = match self.settings.credential {
             CredentialKind::None => FAKE_SIGNATURE.to_owned(),
-            CredentialKind::Munge => {
-                let sealed = self.munge.make(&bytes, UID_ANY, self.settings.ttl_s).await;
-                sealed.map_err(|error| error.to_string())?
-            }
+            CredentialKind::Munge => self.munge.make(&bytes, UID_ANY, self.settings.ttl_s).await?,
             CredentialKind::Slurm => {
                 return Ok(SbcastCredential::Token(self.sbcast_token(&body, reader)));
             }
@@ -396,7 +392,7 @@ impl<E: Env> Auth<E> {
         &self,
         credential: &SbcastCredential,
         release: Release,
-    ) -> Result<SbcastBody, String> {
+    ) -> Result<SbcastBody, CredentialError> {
         match (self.settings.credential, credential) {
             (CredentialKind::None, SbcastCredential::Signed(body, _)) => Ok((**body).clone()),
             (CredentialKind::Munge, SbcastCredential::Signed(body, signature)) => {
@@ -405,9 +401,9 @@ impl<E: Env> Auth<E> {
                 Ok((**body).clone())
             }
             (CredentialKind::Slurm, SbcastCredential::Token(token)) => {
-                Ok(self.open_sbcast_token(token)?)
+                self.open_sbcast_token(token)
             }
-            (kind, _) => Err(format!("the credential type is not {}", kind.name())),
+            (kind, _) => Err(CredentialError::OtherType(kind.name())),
         }
     }
 
@@ -612,7 +608,7 @@ impl<E: Env> Auth<E> {
     }
 
     async fn user(&self, name: &str) -> Result<Identity, Unverified> {
-        match self.users.user_ids(name).await {
+        match self.users.current_ids(name).await {
             Ok(Some((uid, gid))) => Ok(Identity { uid, gid }),
             Ok(None) => Err(Unverified::refused(format!("no user {name}"))),
             Err(error) => {

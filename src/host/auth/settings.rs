@@ -124,8 +124,8 @@ pub struct JwtFiles {
     pub key: Option<PathBuf>,
     /// `jwks=`.
     pub jwks: Option<PathBuf>,
-    /// `userclaimfield=`.
-    pub user_claim: Option<String>,
+    /// The claims that a token must have.
+    pub rules: jwt::ClaimRules,
 }
 
 impl JwtFiles {
@@ -136,20 +136,21 @@ impl JwtFiles {
         let usual = || state.filter(|_| jwks.is_none()).map(|state| state.join(JWT_KEY_NAME));
         Self {
             key: parameter("jwt_key").map(PathBuf::from).or_else(usual),
-            user_claim: parameter("userclaimfield").map(str::to_owned),
+            rules: jwt::ClaimRules {
+                user_claim: parameter("userclaimfield").map(str::to_owned),
+                issuer: parameter("issuer").map(str::to_owned),
+                audience: parameter("audience").map(str::to_owned),
+            },
             jwks,
         }
     }
 
     pub(crate) async fn load<E: Env>(&self, env: &E, slurm_uid: u32) -> Result<JwtKeys, KeyError> {
-        let user_claim = self.user_claim.clone();
-        let mut keys = JwtKeys { shared: None, public: None, user_claim };
+        let mut keys = JwtKeys { shared: None, public: None, rules: self.rules.clone() };
         if let Some(path) = &self.jwks {
             let bytes = read_key_file(env, path, slurm_uid, OTHERS_WRITE).await?;
             let public = PublicKeys::from_jwks(&bytes);
-            keys.public = Some(
-                public.map_err(|reason| KeyError::Invalid { path: path.to_path_buf(), reason })?,
-            );
+            keys.public = Some(public.map_err(|error| error.in_file(path))?);
         }
         if let Some(path) = &self.key {
             let bytes = read_key_file(env, path, slurm_uid, 0o007).await?;
@@ -212,7 +213,6 @@ impl AuthSettings {
             }
         }
         let info = &conf.auth_info;
-        refuse_client_ids(info, &conf.auth_alt_parameters)?;
         let state = Path::new(&conf.paths.state_save_location);
         let mut settings = Self {
             primary,
@@ -246,7 +246,6 @@ impl AuthSettings {
     ) -> Result<Self, SettingsError> {
         let text = |key| conf.text(key).unwrap_or_default();
         let info = conf.parameters("AuthInfo");
-        refuse_client_ids(&info, &conf.parameters("AuthAltParameters"))?;
         let alternatives = conf.list("AuthAltTypes");
         let mut settings = Self {
             primary: primary(&text("AuthType"), &own.keys)?,
@@ -326,16 +325,6 @@ impl AuthSettings {
 pub(super) fn named_socket(options: &Parameters) -> Option<&Path> {
     let path = Some(options.text()).filter(|text| text.starts_with('/'));
     options.value("socket").or(path).map(Path::new)
-}
-
-fn refuse_client_ids(info: &Parameters, alternative: &Parameters) -> Result<(), SettingsError> {
-    for (key, options) in [("AuthAltParameters", alternative), ("AuthInfo", info)] {
-        let names = ["use_jwt_client_ids", "use_jwt_client_ids_only"];
-        if let Some(name) = names.into_iter().find(|name| options.has(name)) {
-            return Err(SettingsError::Unsupported { key: key.to_owned(), name: name.to_owned() });
-        }
-    }
-    Ok(())
 }
 
 fn primary(auth_type: &str, keys: &KeyFiles) -> Result<Kind, SettingsError> {

@@ -184,7 +184,7 @@ async fn what_is_signed_here_is_verified_here() {
                 let found = verify(&auth, &block).await.unwrap();
                 assert_eq!((found.identity, found.kind), (OWN, primary));
                 let proof = auth.prove(b"challenge").await.unwrap();
-                assert_eq!(auth.check_proof(b"challenge", &proof).await, Ok(()));
+                auth.check_proof(b"challenge", &proof).await.unwrap();
                 let other = auth.check_proof(b"another", &proof).await;
                 assert_eq!(other.is_ok(), primary == Kind::None);
             }
@@ -330,7 +330,7 @@ async fn a_job_credential_is_opened_as_it_was_signed_and_by_its_node_only() {
         let signed = signed.unwrap();
         assert_eq!(matches!(signed, Credential::Token(_)), primary == Kind::Slurm);
         let opened = auth.open_credential(&signed, Release::NEWEST).await;
-        assert_eq!(opened, Ok(credential_body()), "{primary:?}");
+        assert_eq!(opened.unwrap(), credential_body(), "{primary:?}");
     }
     let auth = world.auth(Kind::Slurm, &[]).await;
     let other = auth.sign_credential(credential_body(), Release::NEWEST, 1).await.unwrap();
@@ -338,7 +338,7 @@ async fn a_job_credential_is_opened_as_it_was_signed_and_by_its_node_only() {
     let munge = world.auth(Kind::Munge, &[]).await;
     let foreign = munge.sign_credential(credential_body(), Release::NEWEST, OWN.uid).await;
     let opened = auth.open_credential(&foreign.unwrap(), Release::NEWEST).await;
-    assert!(opened.unwrap_err().contains("is not auth/slurm"));
+    assert!(opened.unwrap_err().to_string().contains("is not auth/slurm"));
 }
 
 #[tokio::test]
@@ -354,7 +354,7 @@ async fn a_user_cannot_make_a_job_credential_of_a_token() {
         world.token(KEY, "lab", Grant { uid: 0, ..grant(Context::Launch, &bytes) }, world.now());
     let AuthBlock::Slurm { token: Some(two) } = two else { unreachable!("made as a token") };
     let opened = auth.open_credential(&Credential::Token(two), Release::NEWEST).await;
-    assert!(opened.unwrap_err().contains("two users"));
+    assert!(opened.unwrap_err().to_string().contains("two users"));
 }
 
 #[tokio::test]

@@ -16,8 +16,12 @@ use crate::setup::Setup;
 pub const CACHE_DIR: &str = "conf-cache";
 
 /// Replaces the files in `cache`, world-readable, and removes the side files that no longer exist.
-pub async fn write_cache<E: Env>(env: &E, cache: &Path, files: &[File]) -> Result<(), String> {
-    let failed = |error: io::Error| format!("{}: {error}", cache.display());
+pub async fn write_cache<E: Env>(
+    env: &E,
+    cache: &Path,
+    files: &[File],
+) -> Result<(), ConfiglessError> {
+    let failed = |source| ConfiglessError::File { path: cache.to_owned(), source };
     env.fs().create_folder(cache, 0o755).await.map_err(failed)?;
     // slurm.conf is first in the list and written last, so that its includes exist.
     for file in files.iter().rev() {
@@ -41,7 +45,7 @@ pub(crate) async fn refresh<E: Env>(setup: &Setup<E>) -> Result<(), ConfiglessEr
     let request = Message::RequestConfig(ConfigRequest { flags: CONFIG_REQUEST_SLURMD, port: 0 });
     let reply = setup.controllers().call(&request).await;
     let files = files_of(reply?)?;
-    write_cache(setup.env(), &cache, &files).await.map_err(ConfiglessError::Cache)
+    write_cache(setup.env(), &cache, &files).await
 }
 
 /// Returns the directory of the copy that `conf` was read from, directly or by an include.

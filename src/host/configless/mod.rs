@@ -1,14 +1,13 @@
 //! Configless mode: a node fetches its configuration from a controller.
 
 pub(crate) mod cache;
+mod error;
 pub(crate) mod serve;
 
 pub use self::cache::{CACHE_DIR, write_cache};
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,13 +18,13 @@ use flurm_rt::{Clock, Env};
 use flurm_wire::Message;
 use flurm_wire::messages::{ConfigFile, ConfigRequest};
 
+use self::error::ConfiglessError;
 use crate::auth::Auth;
 use crate::auth::current::AuthCell;
 use crate::auth::munge::UID_ANY;
 use crate::auth::settings::{AuthSettings, ProcessIdentity};
 use crate::net::controllers::is_refused;
 use crate::net::rpc::{Rpc, RpcError, return_code};
-use crate::setup::SetupError;
 
 /// Files served to clients and nodes, in addition to slurm.conf and its includes.
 pub const CLIENT_FILES: [&str; 5] =
@@ -43,24 +42,6 @@ pub const NODE_FILES: [&str; 8] = [
 ];
 /// Reply timeout; the controller may hold the request during an election.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
-
-/// Why configuration files cannot be served or fetched.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ConfiglessError {
-    #[error("the controller sent a file named {0:?}")]
-    InvalidName(String),
-    #[error("{path}: {source}")]
-    Read { path: PathBuf, source: io::Error },
-    #[error("{0}")]
-    Refused(flurm_wire::Errno),
-    /// The cache cannot be written.
-    #[error("{0}")]
-    Cache(String),
-    #[error(transparent)]
-    Rpc(#[from] RpcError),
-    #[error(transparent)]
-    Setup(#[from] SetupError),
-}
 
 /// One file of the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +61,7 @@ pub async fn fetch<E: Env>(
     addr: SocketAddr,
     own: &ProcessIdentity,
     socket: Option<&Path>,
-) -> Result<Vec<File>, String> {
+) -> Result<Vec<File>, ConfiglessError> {
     let settings = AuthSettings::without_conf(&env, socket, own).await;
     let auth = Auth::load(env.clone(), settings).await?;
     let message = Message::RequestConfig(ConfigRequest { flags: CONFIG_REQUEST_SLURMD, port: 0 });
@@ -98,7 +79,7 @@ pub async fn fetch<E: Env>(
             Ok(_) | Err(_) => break,
         }
     }
-    files_of(reply.map_err(|error| error.to_string())?).map_err(|text| format!("{addr}: {text}"))
+    files_of(reply?).map_err(|error| ConfiglessError::Reply { addr, source: Box::new(error) })
 }
 
 fn files_of(reply: Message) -> Result<Vec<File>, ConfiglessError> {

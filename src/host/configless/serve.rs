@@ -57,7 +57,7 @@ async fn read<E: Env>(
 ) -> Result<ConfigFile, ConfiglessError> {
     let bytes = match env.fs().read(path, FILE_BYTES_MAX).await {
         Err(error) if for_node && error.kind() != ErrorKind::NotFound => {
-            return Err(ConfiglessError::Read { path: path.to_path_buf(), source: error });
+            return Err(ConfiglessError::File { path: path.to_path_buf(), source: error });
         }
         read => read.ok(),
     };

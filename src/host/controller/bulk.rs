@@ -47,12 +47,9 @@ pub(crate) async fn propose_all<E: Env, C: BorrowMut<Command> + Send>(
 
 /// A job ends when it is cancelled, which can be long after the request was decided.
 fn restamp(command: &mut Command, now: Time) {
-    match command {
-        Command::Kill { at, .. } | Command::OfHet { at, .. } | Command::OfTasks { at, .. } => {
-            *at = now
-        }
-        Command::Once { command: Some(command), .. } => restamp(command, now),
-        _ => {}
+    use flurm_model::Operation::{Kill, KillComponent, OfHet, OfTasks};
+    if let Kill { .. } | KillComponent { .. } | OfHet { .. } | OfTasks { .. } = command.operation {
+        command.at = now;
     }
 }
 
@@ -77,17 +74,18 @@ mod tests {
     use std::cell::{Cell, RefCell};
 
     use flurm_base::JobId;
+    use flurm_model::Operation;
 
     use super::*;
 
     #[tokio::test]
     async fn commands_are_in_flight_together_and_busy_ones_are_repeated() {
         const PROPOSALS_MAX: usize = 4;
-        let commands: Vec<Command> = (0..6).map(|at| Command::Purge { at: Time(at) }).collect();
+        let commands: Vec<Command> = (0..6).map(|at| Operation::Purge.at(Time(at))).collect();
         let (pending, log) = (&Cell::new(0), &RefCell::new(Vec::new()));
         let step = |job: i64| Reply::StepCreated { job: JobId(job.try_into().unwrap()), step: 0 };
         let propose = |command: &Command| {
-            let at = command.at().unwrap().0;
+            let at = command.at.0;
             async move {
                 if pending.get() == PROPOSALS_MAX {
                     return Err(ProposeFailure::Busy);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
-use flurm_model::{ClusterAct, Command};
+use flurm_model::{ClusterAct, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use sha2::{Digest as _, Sha256};
 
@@ -133,7 +133,8 @@ async fn compare<E: Env>(controller: Controller<E>, index: u64, own: Digest) {
 /// Commits a checkpoint and returns its index.
 async fn checkpoint<E: Env>(controller: &Controller<E>) -> Option<u64> {
     let (at, act) = (controller.env().clock().wall(), ClusterAct::Checkpoint);
-    let bytes = Command::OfCluster { at, act }.encode_for(controller.locked().cluster()).ok()?;
+    let bytes =
+        Operation::OfCluster { act }.at(at).encode_for(controller.locked().cluster()).ok()?;
     controller.raft().propose(bytes).await.ok().map(|reply| reply.index)
 }
 

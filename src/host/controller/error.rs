@@ -12,7 +12,7 @@ use crate::setup::SetupError;
 
 /// Why a controller cannot start or continue.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ControllerError {
+pub enum ControllerError {
     #[error("{source}; {path} is corrupt")]
     CorruptIdentity { source: SetupError, path: PathBuf },
     #[error("could not write {path}: {source}")]
@@ -27,6 +27,8 @@ pub(crate) enum ControllerError {
     DataDirLocked(PathBuf),
     #[error("could not lock the data directory {dir}: {source}")]
     LockDataDir { dir: PathBuf, source: io::Error },
+    #[error("could not check or copy the state in {dir}, as an upgrade requires: {source}")]
+    CopyLegacyStore { dir: PathBuf, source: io::Error },
     #[error("replication stopped: {0}")]
     ReplicationStopped(String),
     #[error("could not listen on {addr}: {source}")]
@@ -35,13 +37,13 @@ pub(crate) enum ControllerError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Setup(#[from] SetupError),
+    #[error(transparent)]
+    Raft(#[from] flurm_raft::StartError),
 }
-
-flurm_base::into_string!(ControllerError);
 
 /// Why a configuration is not put in force.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReconfigureError {
+pub enum ReconfigureError {
     #[error("Id {id} belonged to {former}: give {name} its own Id in flurm.conf")]
     IdReused { id: u64, former: String, name: String },
     #[error("MCSParameters: could not look up group {name}: {source}")]
@@ -62,8 +64,8 @@ pub(crate) enum ReconfigureError {
     #[error("unexpected reply {0}")]
     UnexpectedReply(String),
     /// Raft cannot change to the named members.
-    #[error("{0}")]
-    Membership(String),
+    #[error(transparent)]
+    Membership(flurm_base::BoxError),
     /// The refusal of the state machine or the leader.
     #[error("{0}")]
     Refused(String),
@@ -74,5 +76,3 @@ pub(crate) enum ReconfigureError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
 }
-
-flurm_base::into_string!(ReconfigureError);

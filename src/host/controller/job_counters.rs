@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use flurm_base::sync::Mutex;
-use flurm_ctld::metrics::{JobCounters, MetricsAccess};
 use flurm_model::Cluster;
+use flurm_query::metrics::{JobCounters, MetricsAccess};
 use flurm_rt::{AsyncRuntime, Env};
 
 use crate::controller::replica::Replica;

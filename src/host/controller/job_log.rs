@@ -1,17 +1,17 @@
 //! Logs the changes of jobs, and the node failures that affect them. The JSON format has the values
 //! of each line as fields.
 
-use flurm_model::{Command, DownCause};
+use flurm_model::{DownCause, Operation};
 
 use super::observers::AppliedEntry;
 
 pub(super) fn write(entry: &AppliedEntry<'_>) {
-    let failure = match entry.command {
-        Command::NodeNotResponding { node, .. } => Some((node, "is not responding")),
-        Command::NodeDown { node, cause: DownCause::Silence, .. } => {
+    let failure = match &entry.command.operation {
+        Operation::NodeNotResponding { node, .. } => Some((node, "is not responding")),
+        Operation::NodeDown { node, cause: DownCause::Silence, .. } => {
             Some((node, "is DOWN: it did not respond within SlurmdTimeout"))
         }
-        Command::NodeDown { node, cause: DownCause::Reboot, .. } => {
+        Operation::NodeDown { node, cause: DownCause::Reboot, .. } => {
             Some((node, "is DOWN: it rebooted unexpectedly"))
         }
         _ => None,

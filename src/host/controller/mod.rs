@@ -18,6 +18,7 @@ pub(crate) mod inspect;
 pub(crate) mod job_counters;
 mod job_log;
 pub(crate) mod leader;
+mod legacy;
 mod liveness;
 pub(crate) mod members;
 mod metrics;
@@ -64,6 +65,7 @@ use crate::notify::Notify;
 use crate::setup::Setup;
 use crate::task::detach;
 
+pub use legacy::LEGACY_COPY;
 pub use state::{Controller, ProposeFailure};
 
 /// Startup options of a controller.
@@ -88,7 +90,7 @@ pub async fn run<E: Env>(
     env: E,
     options: Options,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), ControllerError> {
     run_over(env, options, Replicated, stop).await
 }
 
@@ -98,7 +100,7 @@ pub async fn run_over<E: Env>(
     options: Options,
     consensus: impl Consensus<E>,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), ControllerError> {
     run_as(env, options, consensus, Arc::new(Linked("flurmctld")), stop).await
 }
 
@@ -109,7 +111,7 @@ pub async fn run_as<E: Env>(
     consensus: impl Consensus<E>,
     executable: Arc<dyn Executable>,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), ControllerError> {
     let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Controller).await?;
     let mut stop = Box::pin(stop);
     let has_address = Box::pin(identity::await_own_address(&setup, options.host.as_deref()));
@@ -121,6 +123,7 @@ pub async fn run_as<E: Env>(
     let config = own_identity.raft_config(&setup);
     let dir = config.folder.clone();
     let _lock = lock_data_dir(&env, &dir).await?;
+    legacy::copy_store(env.fs(), &dir).await?;
     let config = accounting::reserve::fit_log(&env, config).await;
     own_identity.save(&env, &dir).await?;
     let mut replica = Replica::of(&*executable);
@@ -129,15 +132,13 @@ pub async fn run_as<E: Env>(
     let replica = Arc::new(RwLock::new(replica));
     let sighup = options.bell.clone();
     let proof = PeerProof::new(setup.clone());
-    let raft = consensus.start(env, config, replica.clone(), proof).await;
-    let log = raft.map_err(|error| error.to_string())?;
+    let log = consensus.start(env, config, replica.clone(), proof).await?;
     let raft = Arc::new(StampedLog::new(log.clone(), &replica));
     let started = setup.env().clock().wall();
     replica.write().unwrap_or_else(PoisonError::into_inner).end_replay(started);
     let controller =
         Controller::new(setup, raft, replica.clone(), dir, options, executable, start_files);
-    let now = controller.env().clock().wall();
-    controller.locked().diagnostics().lock().begin(now);
+    controller.locked().diagnostics().lock().begin(started);
     detach::<E>(Supervisor { controller: controller.clone(), log, replica }.run());
     metrics::observe_log(&controller);
     rpc::forward::serve_forwarded(&controller);
@@ -171,7 +172,7 @@ pub async fn run_as<E: Env>(
     controller.executable().serving(Some(Arc::new(controller.clone())));
     let outcome = run_until(&controller, stop).await;
     controller.raft().shutdown().await;
-    Ok(outcome?)
+    outcome
 }
 
 /// Creates the data directory and locks it. A second process would mistake a write in progress for
@@ -236,6 +237,3 @@ async fn run_until<E: Env>(
         }
     }
 }
-
-#[doc(hidden)]
-pub use crate::compat::controller::*;

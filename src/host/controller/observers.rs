@@ -2,8 +2,8 @@
 //!
 //! They run under the replica's write lock, so they do no I/O and work in proportion to the events.
 
-use flurm_ctld::events::EventLog;
 use flurm_model::{Cluster, Command, Event};
+use flurm_query::events::EventLog;
 
 /// A log entry that was just applied.
 pub(crate) struct AppliedEntry<'a> {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span, Time};
-use flurm_model::NodeFlags;
 use flurm_model::{Command, Job, NodeBase, NodeName};
+use flurm_model::{NodeFlags, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
@@ -91,27 +91,28 @@ impl<E: Env> NodeOrder<'_, E> {
             tracing::warn!(target: AGENT, job = job.0, "{node} refused the launch: {errno}");
             return self.fail_launch(errno).await;
         }
-        let confirmed = Command::LaunchConfirmed { at: self.now(), job, attempt, node };
+        let confirmed = Operation::LaunchConfirmed { job, attempt, node }.at(self.now());
         commit(self.controller, &confirmed).await
     }
 
     pub(crate) async fn fail_launch(&self, errno: Errno) -> Result<(), OrderError> {
         let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
-        let failed = Command::LaunchFailed { at, job, attempt, node, errno: errno.0 };
+        let failed = Operation::LaunchFailed { job, attempt, node, errno: errno.0 }.at(at);
         commit(self.controller, &failed).await
     }
 
     /// Commits the result of a prolog launch for which the node sends no report.
     pub(crate) async fn commit_prolog(&self, errno: Errno) -> Result<(), OrderError> {
         let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
-        let prepared = Command::NodePrepared { at, job, attempt, node, errno: errno.0 };
+        let prepared = Operation::NodePrepared { job, attempt, node, errno: errno.0 }.at(at);
         commit(self.controller, &prepared).await
     }
 
     /// Commits that the attempt is gone from the node.
     pub(crate) async fn commit_end(&self) -> Result<(), OrderError> {
         let (at, job, attempt, node) = (self.now(), self.job, self.attempt, self.node.clone());
-        commit(self.controller, &Command::EpilogComplete { at, job, attempt, node, rc: 0 }).await
+        commit(self.controller, &Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at))
+            .await
     }
 
     /// Sends a termination RPC. Succeeds only once the node confirms that the attempt is gone.

@@ -10,7 +10,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::controller::dashboard::sign_in::SecretDigest;
+use crate::controller::dashboard::sign_in::{self, SecretDigest};
 use crate::controller::digest::Digest;
 use crate::controller::handover;
 use crate::controller::leader::fitness;
@@ -45,6 +45,8 @@ pub(crate) enum PeerQuery {
     DiskSpace,
     /// Have you issued a sign-in link with this UID and digest? It is then used up.
     RedeemLink(u32, SecretDigest),
+    /// For the leader: end the dashboard sessions of this UID.
+    SignOut(u32),
 }
 
 /// The answer to the [`PeerQuery`] of the same name.
@@ -59,6 +61,7 @@ pub(crate) enum Answer {
     Index(u64),
     DiskSpace(u64),
     Redeemed(bool),
+    SignedOut,
 }
 
 /// Asks one controller, which may be this one. Returns `None` if it does not answer.
@@ -130,6 +133,9 @@ async fn answer<E: Env>(controller: &Controller<E>, query: &PeerQuery) -> Option
         PeerQuery::RedeemLink(uid, secret) => {
             let now = controller.env().clock().monotonic();
             Some(Answer::Redeemed(controller.local().links.redeem(*uid, secret, now)))
+        }
+        PeerQuery::SignOut(uid) => {
+            Box::pin(sign_in::commit_sign_out(controller, *uid)).await.map(|()| Answer::SignedOut)
         }
         // Only a peer asks this; see `serve`.
         PeerQuery::HandOver(_) => None,

@@ -1,6 +1,6 @@
 //! Messages between controllers outside Raft: the authentication handshake and forwarded requests.
 
-use flurm_base::{RequestKey, Span, codec};
+use flurm_base::{BoxError, RequestKey, Span, codec};
 use flurm_ctld::Identity;
 use flurm_raft::Handshake;
 use flurm_rt::Env;
@@ -24,14 +24,13 @@ impl<E: Env> PeerProof<E> {
 }
 
 impl<E: Env> Handshake for PeerProof<E> {
-    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
-        let proof = self.setup.auth().prove(challenge).await;
-        proof.map(String::into_bytes).map_err(|error| error.to_string())
+    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, BoxError> {
+        Ok(self.setup.auth().prove(challenge).await?.into_bytes())
     }
 
-    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), String> {
-        let proof = std::str::from_utf8(proof)
-            .map_err(|_| "the handshake proof is not valid UTF-8".to_owned())?;
+    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), BoxError> {
+        let proof =
+            std::str::from_utf8(proof).map_err(|_| "the handshake proof is not valid UTF-8")?;
         let Err(refusal) = self.setup.auth().check_proof(challenge, proof).await else {
             return Ok(());
         };

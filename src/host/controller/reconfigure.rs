@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_model::{Command, Config, McsLabels, NodeName};
+use flurm_model::{Config, McsLabels, NodeName, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Message;
 use futures_util::future::join_all;
@@ -151,7 +151,7 @@ pub(crate) async fn prepare<E: Env>(
     {
         return Err(ReconfigureError::Superseded);
     }
-    if flurm_ctld::upgrade::keep_basic_priority(&controller.cluster(), &read.conf, settings) {
+    if flurm_ctld::legacy::keep_basic_priority(&controller.cluster(), &read.conf, settings) {
         tracing::info!(
             "keeping priority/basic from release 0.2.0; to change that, write \
              PriorityType=priority/multifactor in slurm.conf"
@@ -170,15 +170,14 @@ pub(crate) async fn propose<E: Env>(
     config: Box<Config>,
 ) -> Result<(), ReconfigureError> {
     let at = attempt.controller().env().clock().wall();
-    let mut command = Command::Configure { at, config };
-    if matches!(plan, Plan::Reconfigure) {
-        let (controller, files) = (attempt.controller(), attempt.controller().setup().files());
-        let cluster = controller.cluster();
-        if *cluster.setting_details() != *files.setting_details {
-            let details = flurm_model::SettingDetails::clone(&files.setting_details);
-            command = command.with_optional(flurm_model::Addition::Settings(details), &cluster);
+    let details = match plan {
+        Plan::Reconfigure => {
+            let files = attempt.controller().setup().files();
+            attempt.controller().locked().cluster().new_setting_details(&files.setting_details)
         }
-    }
+        _ => None,
+    };
+    let command = Operation::Configure { config, details }.at(at);
     match attempt.open(plan, Some(&command)).await {
         Ok(flurm_model::Reply::Refused(refusal)) => Err(ReconfigureError::Refused(refusal.text)),
         Ok(_) => Ok(()),

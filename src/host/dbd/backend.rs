@@ -53,14 +53,9 @@ pub(crate) trait Backend<E: Env>: Clone + Send + Sync + 'static {
         self.write(write)
     }
 
-    /// Whether every store can apply [`flurm_dbd::write::Operation::MeteredCommit`].
-    fn meters_commits(&self) -> bool {
-        true
-    }
-
     /// The newest rules that every store can apply.
     fn rules(&self) -> flurm_dbd::Rules {
-        flurm_dbd::Rules::Revised
+        flurm_dbd::Rules::Corrected
     }
 
     /// Refuses a query or change that this daemon does not serve.

@@ -22,7 +22,7 @@ const REPLY_MAX: Duration = Duration::from_secs(120);
 
 /// Why a connection could not be opened.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OpenError {
+pub enum OpenError {
     #[error("{0}")]
     Unreachable(String),
     /// The server may not know the release.

@@ -345,12 +345,10 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
     async fn commit(&mut self) -> Result<(), Refusal> {
         let (rules, requests) = (self.draft.rules(), self.draft.take()?);
         if !requests.is_empty() {
-            let commit = if rules == Rules::Revised {
-                Operation::RevisedCommit
-            } else if self.backend.meters_commits() {
-                Operation::MeteredCommit
-            } else {
-                Operation::Commit
+            let commit = match rules {
+                Rules::Corrected => Operation::CorrectedCommit,
+                Rules::Revised => Operation::RevisedCommit,
+                Rules::Original => Operation::MeteredCommit,
             };
             self.write(commit(self.messages(requests))).await?;
         }

@@ -28,7 +28,7 @@ use crate::auth::settings::{ProcessIdentity, Role};
 use crate::drain::Drain;
 use crate::net::rpc::exchange_frame;
 use crate::net::sessions::Connections;
-use crate::setup::Setup;
+use crate::setup::{Setup, SetupError};
 use crate::task::detach;
 
 /// Timeout for a probe of another controller.
@@ -41,7 +41,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The configuration or a key is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("could not load the configuration: {0}")]
-pub struct LoadError(String);
+pub struct LoadError(#[source] SetupError);
 
 /// A stand-in for one controller.
 pub struct Guard<E: Env> {

@@ -20,7 +20,7 @@ impl Request {
         &self.0.method
     }
 
-    /// Whether the method is the one for its path: POST for the dashboard's actions and sign-in, and otherwise
+    /// Whether the method is the one for its path: POST for the dashboard's actions and sessions, and otherwise
     /// GET or HEAD.
     pub(super) fn has_allowed_method(&self) -> bool {
         match self.is_action() {
@@ -31,7 +31,10 @@ impl Request {
 
     /// Whether it is for a path that changes anything.
     pub(super) fn is_action(&self) -> bool {
-        ["/dashboard/api/action", "/dashboard/api/sign-in"].contains(&self.path())
+        matches!(
+            self.path().strip_prefix("/dashboard/api/"),
+            Some("action" | "sign-in" | "sign-out")
+        )
     }
 
     /// The path, without the query and not percent-decoded.

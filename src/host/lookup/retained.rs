@@ -1,4 +1,4 @@
-//! Keeps users and groups that vanish from the name service.
+//! Keeps users and groups that vanish from the name service, for the sake of running jobs.
 //!
 //! With sssd or nslcd stopped, NSS answers "no such entry", exactly as for a deleted one. So an
 //! entry stays in use until it has been missing for [`MISSING_MAX`], or its name or ID is reassigned.
@@ -12,7 +12,7 @@ use flurm_rt::{Clock, Env};
 use crate::lookup::cache::Cache;
 
 /// Age from which an entry is looked up again on use.
-const TTL: Span = Span::secs(60);
+pub(super) const TTL: Span = Span::secs(60);
 /// The longest outage that is bridged, and so how long a deleted entry lingers.
 const MISSING_MAX: Span = Span::secs(24 * 3600);
 
@@ -85,11 +85,6 @@ impl<K: Ord + Clone + Debug + Send + Sync + 'static, V: Clone + Send + 'static> 
             }
         };
         Ok(self.cache.get(env, key, look_up).await?.and_then(|known| known.value))
-    }
-
-    /// Whether `key` has ever been found.
-    pub(super) fn was_found(&self, key: &K) -> bool {
-        self.cache.last(key).is_some()
     }
 
     /// Makes the next use of every key look it up again.

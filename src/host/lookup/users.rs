@@ -3,8 +3,10 @@
 use std::io;
 
 use flurm_rt::{Env, Ident, User};
+use futures_util::future::join_all;
 
-use crate::lookup::retained::{Reading, Retained};
+use crate::lookup::cache::Cache;
+use crate::lookup::retained::{Reading, Retained, TTL};
 
 /// A daemon's cached view of [`Ident`]. Clones share the cache.
 ///
@@ -13,6 +15,8 @@ use crate::lookup::retained::{Reading, Retained};
 #[derive(Clone)]
 pub(crate) struct Users<E: Env> {
     env: E,
+    current: Cache<u32, User>,
+    current_ids: Cache<String, (u32, u32)>,
     by_id: Retained<u32, User>,
     ids: Retained<String, (u32, u32)>,
     group_names: Retained<u32, String>,
@@ -23,6 +27,8 @@ impl<E: Env> Users<E> {
     pub(crate) fn new(env: E) -> Self {
         Self {
             env,
+            current: Cache::new(TTL),
+            current_ids: Cache::new(TTL),
             by_id: Retained::new("uid"),
             ids: Retained::new("user"),
             group_names: Retained::new("gid"),
@@ -30,14 +36,39 @@ impl<E: Env> Users<E> {
         }
     }
 
-    /// Looks up a user with all groups.
+    /// Looks up a user with all groups, to decide on access. A user or a membership that the name
+    /// service denies is gone at once.
+    pub(crate) async fn current_user(&self, uid: u32) -> io::Result<Option<User>> {
+        let look_up = |env: E, uid| async move { env.ident().user_by_id(uid).await };
+        self.current.get(&self.env, uid, look_up).await
+    }
+
+    /// Like [`Self::current_user`], for running jobs: what may be missing through an outage is kept.
     pub(crate) async fn user_by_id(&self, uid: u32) -> io::Result<Option<User>> {
         self.by_id.get(&self.env, uid, read_user).await
     }
 
-    /// Whether this daemon has ever found `uid`. If not, it cannot tell an outage from a deletion.
-    pub(crate) fn has_found(&self, uid: u32) -> bool {
-        self.by_id.was_found(&uid)
+    /// Like [`Self::current_user`], for the uid and primary gid of a name.
+    pub(crate) async fn current_ids(&self, name: &str) -> io::Result<Option<(u32, u32)>> {
+        let look_up = |env: E, name: String| async move { env.ident().user_ids(&name).await };
+        self.current_ids.get(&self.env, name.to_owned(), look_up).await
+    }
+
+    /// Returns those of the groups `names` whose gid is among `gids`. Looking up each gid instead
+    /// would make a directory fetch the members of all of a user's groups.
+    pub(crate) async fn groups_among(
+        &self,
+        names: Vec<String>,
+        gids: &[u32],
+    ) -> io::Result<Vec<String>> {
+        let names = if gids.is_empty() { Vec::new() } else { names };
+        let found = join_all(Vec::from_iter(names.iter().map(|name| self.group_id(name)))).await;
+        let mut own = Vec::new();
+        for (name, gid) in names.into_iter().zip(found) {
+            let gid = gid.map_err(|it| io::Error::new(it.kind(), format!("group {name}: {it}")))?;
+            own.extend(gid.is_some_and(|gid| gids.contains(&gid)).then_some(name));
+        }
+        Ok(own)
     }
 
     /// Looks up a user's uid and primary gid.
@@ -57,6 +88,8 @@ impl<E: Env> Users<E> {
 
     /// Makes the next use of every entry look it up again.
     pub(crate) fn expire_all(&self) {
+        self.current.expire_all();
+        self.current_ids.expire_all();
         self.by_id.expire_all();
         self.ids.expire_all();
         self.group_names.expire_all();

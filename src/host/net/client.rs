@@ -1,4 +1,4 @@
-//! Sends one RPC to the controllers as the invoking user.
+//! Signs a request as the invoking user.
 //!
 //! With auth/slurm the token comes from the local SACK server, as for Slurm's commands. Without
 //! one, a caller who can read the key signs with it.
@@ -9,18 +9,14 @@ use std::time::Duration;
 use flurm_rt::{Addr, AsyncRuntime, Env, Net};
 use flurm_wire::hash::{HashKind, hash_block};
 use flurm_wire::sack::{REQUEST_BYTES_MAX, SackRequest};
-use flurm_wire::{AuthBlock, Header, Message, Reader, Release, Wire, frame};
+use flurm_wire::{AuthBlock, Reader, Release, Wire};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::auth::Auth;
 use crate::auth::error::KeyError;
 use crate::auth::munge::MungeError;
 use crate::auth::munge::UID_ANY;
-use crate::auth::settings::{AuthSettings, Kind, ProcessIdentity, Role};
-use crate::conf_files::read_conf;
-use crate::lookup::Resolver;
-use crate::net::rpc::{exchange, is_standby};
-use crate::setup::uid_of;
+use crate::auth::settings::{AuthSettings, Kind, ProcessIdentity};
 
 /// Timeout for a SACK request.
 const TOKEN_MAX: Duration = Duration::from_secs(5);
@@ -41,8 +37,6 @@ pub(crate) enum SignError {
     Munge(#[from] MungeError),
 }
 
-flurm_base::into_string!(SignError);
-
 /// Credentials of the invoking user.
 #[derive(Clone, Debug)]
 pub struct Caller {
@@ -52,44 +46,6 @@ pub struct Caller {
     pub jwt: Option<String>,
     /// SACK sockets, in order of preference.
     pub sockets: Vec<PathBuf>,
-}
-
-/// Tries each controller in turn until one replies.
-///
-/// # Errors
-/// The configuration is invalid, signing fails or no controller replies.
-pub async fn ask<E: Env>(
-    env: E,
-    conf_path: &Path,
-    caller: &Caller,
-    message: &Message,
-) -> Result<Message, String> {
-    let conf = read_conf(&env, conf_path).await?;
-    let wait = conf.times.message_timeout.duration();
-    let body = message.to_bytes(RELEASE);
-    let slurm_uid = uid_of(&env, &conf.slurm_user, "SlurmUser").await?;
-    let own = &caller.own;
-    let settings = AuthSettings::of(&env, &conf, conf_path, slurm_uid, own, Role::Node).await?;
-    let mut last = String::from("slurm.conf names no controller");
-    let resolver = Resolver::new(env.clone());
-    for host in &conf.controllers {
-        let addr = match resolver.resolve(&host.addr, conf.slurmctld_ports.first).await {
-            Ok(addr) => addr,
-            Err(error) => {
-                last = error.to_string();
-                continue;
-            }
-        };
-        // Sign per attempt: a reused credential would count as a replay.
-        let block = sign(&env, caller, settings.clone(), None, message.msg_type(), &body).await?;
-        let bytes = frame::build(Header::new(RELEASE, message.msg_type()), Some(&block), &body);
-        match exchange(&env, addr, &bytes, wait).await {
-            Ok(reply) if is_standby(&reply) => last = format!("{addr}: no controller leads"),
-            Ok(reply) => return Ok(reply),
-            Err(error) => last = error.to_string(),
-        }
-    }
-    Err(last)
 }
 
 /// Makes the caller's credential; for the accounting daemon of `storage` if that is given.
@@ -148,6 +104,3 @@ async fn token_at<E: Env>(env: &E, path: &Path, request: &[u8]) -> std::io::Resu
         .map_err(|error| std::io::Error::new(std::io::ErrorKind::InvalidData, error))?;
     token.ok_or_else(|| std::io::ErrorKind::InvalidData.into())
 }
-
-#[doc(hidden)]
-pub use crate::compat::client::*;

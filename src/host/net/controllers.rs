@@ -114,7 +114,7 @@ impl<E: Env> Controllers<E> {
     /// Loads the controller from a record. Without one it is flurmctld.
     pub(crate) async fn load(&self, record: &std::path::Path) {
         let loaded = match self.env.fs().read(record, RECORD_MAX).await {
-            Ok(bytes) => Controller::decode(&bytes),
+            Ok(bytes) => Controller::decode(&bytes).map_err(|error| error.to_string()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Controller::default()),
             Err(error) => Err(error.to_string()),
         };

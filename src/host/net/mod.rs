@@ -2,7 +2,7 @@
 
 pub(crate) mod addresses;
 mod budget;
-pub mod client;
+pub(crate) mod client;
 pub(crate) mod controllers;
 pub(crate) mod frame_io;
 pub(crate) mod incoming;

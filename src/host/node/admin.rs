@@ -40,7 +40,7 @@ pub(crate) async fn serve<E: Env>(
             json(admin::drift::of_daemon(daemon.setup(), dynamic).await)
         }
         Ok(Request::Reload { cluster_version }) => {
-            prepare_reload(daemon, cluster_version).await.map_err(String::from).and_then(json)
+            admin::json_of(prepare_reload(daemon, cluster_version).await)
         }
         Ok(Request::Lease { holder, witness, action }) => {
             super::lease::serve(daemon, &holder, &witness, action).await
@@ -65,7 +65,7 @@ pub(crate) async fn serve_query<E: Env>(
         _ if request.node.as_str() != daemon.conf().name => {
             Err(format!("this is node {}", daemon.conf().name))
         }
-        NodeQuery::Output(query) => json(output::read(daemon, &query).await),
+        NodeQuery::RecordedOutput(query) => json(output::read(daemon, &query).await),
         NodeQuery::Usage(job) => json(usage_sampler::series(daemon, job).await),
         NodeQuery::IdleGpus => json(device_monitor::idle_gpus(daemon)),
     };
@@ -95,7 +95,7 @@ async fn prepare_reload<E: Env>(
             sessions.set_closed(true);
             let is_quiet = E::Rt::timeout(PAUSE_MAX, quiesce(daemon)).await.unwrap_or(false);
             let prepared = is_quiet.then(|| daemon.executable().prepare_exec());
-            if prepared == Some(Ok(())) {
+            if matches!(prepared, Some(Ok(()))) {
                 return Ok(build);
             }
             sessions.set_closed(false);

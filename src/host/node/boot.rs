@@ -32,8 +32,7 @@ pub(super) async fn load<E: Env>(
     let id = read(env, Path::new(BOOT_ID)).await?.unwrap_or_default();
     let (id, path) = (String::from_utf8_lossy(id.trim_ascii()), spool.boot());
     let stored = read(env, &path).await?.map(|bytes| BootRecord::decode(&bytes)).transpose();
-    let stored =
-        stored.map_err(|reason| NodeError::BootRecord { path: path.to_path_buf(), reason })?;
+    let stored = stored.map_err(|source| NodeError::Record { path: path.to_path_buf(), source })?;
     let is_restart = stored.as_ref().is_some_and(|stored| stored.is_of(&id));
     let (is_first, now) = (*ledger == Ledger::default(), env.clock().wall());
     if may_be_stale && !flurm_base::planted::is("host_trusts_a_stale_ledger") {

@@ -15,9 +15,9 @@ use crate::spool::error::SpoolError;
 
 /// Why a node daemon cannot start, reload or save its state.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NodeError {
-    #[error("{path}: {reason}")]
-    BootRecord { path: PathBuf, reason: String },
+pub enum NodeError {
+    #[error("{path}: {source}")]
+    Record { path: PathBuf, source: flurm_node::record::Error },
     #[error("could not list the spool: {0}")]
     ListSpool(#[source] io::Error),
     #[error("could not write {path}: {source}")]
@@ -32,8 +32,6 @@ pub(crate) enum NodeError {
     UnknownName(String),
     #[error("slurm.conf has no node with NodeHostname={0}")]
     UnknownHost(String),
-    #[error("{path}: {reason}")]
-    Ledger { path: PathBuf, reason: String },
     #[error("could not write the ledger: {0}")]
     WriteLedger(#[source] io::Error),
     #[error(
@@ -65,6 +63,9 @@ pub(crate) enum NodeError {
     Unserved(#[from] Unserved),
     #[error(transparent)]
     Prepare(#[from] super::job::error::PrepareError),
+    /// The reason that a task gave for ending the daemon.
+    #[error("{0}")]
+    Failed(String),
+    #[error(transparent)]
+    Namespace(#[from] super::job::error::NamespaceError),
 }
-
-flurm_base::into_string!(NodeError);

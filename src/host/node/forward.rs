@@ -165,7 +165,9 @@ impl<E: Env> Request<E> {
     ) -> Result<Vec<u8>, RpcError> {
         let (env, setup) = (self.daemon.env(), self.daemon.setup());
         let listed = match setup.listed_address(name) {
-            Some((host, port)) => setup.resolve(&host, port).await,
+            Some((host, port)) => {
+                setup.resolve(&host, port).await.map_err(|error| error.to_string())
+            }
             None => Err(format!("no address for node {name}")),
         };
         let unsent = match &listed {

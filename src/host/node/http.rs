@@ -1,6 +1,6 @@
 //! Routes the HTTP requests that arrive on the node daemon's port: probes and metrics.
 
-use flurm_ctld::metrics::MetricsAccess;
+use flurm_query::metrics::MetricsAccess;
 use flurm_rt::Env;
 use futures_util::future::BoxFuture;
 use http::StatusCode;

@@ -50,7 +50,7 @@ pub async fn run<E: Env>(
     env: E,
     options: Options,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), NodeError> {
     run_as(env, options, Arc::new(Linked("flurmd")), stop).await
 }
 
@@ -60,7 +60,7 @@ pub async fn run_as<E: Env>(
     options: Options,
     executable: Arc<dyn Executable>,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), NodeError> {
     let daemon = NodeDaemon::load(env.clone(), options, executable).await?;
     trial::slurmd_spool::check(&env, daemon.spool(), &daemon.conf().name).await?;
     trial::discovery::load(&daemon).await;
@@ -100,7 +100,7 @@ pub async fn run_as<E: Env>(
     let ending = daemon.shutdown_signal().clone();
     E::Rt::select2(Box::pin(stop), Box::pin(ending.notified())).await;
     daemon.spank().stop().await;
-    daemon.failure().map_or(Ok(()), Err)
+    daemon.failure().map(NodeError::Failed).map_or(Ok(()), Err)
 }
 
 async fn listen<E: Env>(daemon: &NodeDaemon<E>) -> Result<<E::Net as Net>::Listener, NodeError> {

@@ -29,7 +29,7 @@ const ALL_SCRIPTS: JobScripts = JobScripts { prolog: true, epilog: true };
 
 /// Why the node's SPANK plugins cannot be loaded.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SpankError {
+pub enum SpankError {
     #[error("spank: {0}")]
     Spawn(#[source] SpawnError),
     #[error("spank: the helper has no stdout")]
@@ -40,8 +40,6 @@ pub(crate) enum SpankError {
     #[error(transparent)]
     PlugStack(#[from] PlugStackError),
 }
-
-flurm_base::into_string!(SpankError);
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 
@@ -98,7 +96,7 @@ pub(crate) async fn start<E: Env>(daemon: &NodeDaemon<E>) -> Result<(), SpankErr
 async fn start_helper<E: Env>(daemon: &NodeDaemon<E>) -> Result<JobScripts, SpankError> {
     let setup = daemon.setup();
     let (plugins, warnings) =
-        plugstack::load(daemon.env(), &setup.conf(), setup.conf_path()).await?;
+        plugstack::read(daemon.env(), &setup.conf(), setup.conf_path()).await?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     if plugins.is_empty() {
         return Ok(JobScripts::default());
@@ -151,7 +149,7 @@ pub(crate) async fn order<E: Env>(
     build: impl FnOnce(Vec<Plugin>) -> SpankOrder,
 ) -> Result<Option<SpankOrder>, SpankError> {
     let setup = daemon.setup();
-    let (plugins, _) = plugstack::load(daemon.env(), &setup.conf(), setup.conf_path()).await?;
+    let (plugins, _) = plugstack::read(daemon.env(), &setup.conf(), setup.conf_path()).await?;
     Ok((!plugins.is_empty()).then(|| build(plugins)))
 }
 

@@ -267,7 +267,7 @@ async fn read_ledger<E: Env>(env: &E, spool: &Spool) -> Result<(Ledger, Slots<E>
         },
     };
     let ledger = Ledger::decode(&bytes)
-        .map_err(|reason| NodeError::Ledger { path: path.to_path_buf(), reason })?;
+        .map_err(|source| NodeError::Record { path: path.to_path_buf(), source })?;
     Ok((ledger, slots))
 }
 
@@ -278,7 +278,7 @@ impl<E: Env> NodeDaemon<E> {
         options: Options,
         executable: Arc<dyn Executable>,
     ) -> Result<Self, NodeError> {
-        let setup = Setup::read(env.clone(), &options.conf, &options.own, Role::Node).await?;
+        let setup = Setup::load(env.clone(), &options.conf, &options.own, Role::Node).await?;
         let node = own_node(&setup, options.node_name.as_deref())?;
         let topology = binding::load(&env, &setup.conf(), &node).await;
         let startup = Drain::default();

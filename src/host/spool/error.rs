@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// Why a record in the spool cannot be read or applied.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SpoolError {
+pub enum SpoolError {
     #[error("could not apply cgroup limits to {name}: {source}")]
     Limits { name: String, source: io::Error },
     #[error("the job's private directories (NamespaceType) were not set up")]
@@ -17,9 +17,9 @@ pub(crate) enum SpoolError {
     #[error("{path}: {reason}")]
     Damaged { path: PathBuf, reason: String },
     /// `NamespaceType` is not supported.
-    #[error("{0}")]
-    Setting(String),
+    #[error(transparent)]
+    Setting(flurm_node::namespace::UnsupportedType),
     /// A record cannot be decoded.
-    #[error("{0}")]
-    Undecodable(String),
+    #[error(transparent)]
+    Undecodable(flurm_node::record::Error),
 }

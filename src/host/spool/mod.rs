@@ -35,6 +35,8 @@ const CONTROLLER: &str = "controller";
 /// Precedes the name of an attempt's directory in that of its lease record.
 pub(crate) const LEASE_PREFIX: &str = "lease.";
 const LAST_CONTROLLER: &str = "last_controller";
+/// Name of the directory in `SlurmdSpoolDir` whose output records are named by job ID.
+const OUTPUTS: &str = "outputs";
 
 /// The spool of one node daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +100,11 @@ impl Spool {
     /// The directory of the jobs' usage series.
     pub(crate) fn usage_series(&self) -> PathBuf {
         self.root.join("series")
+    }
+
+    /// The record of a job's output files.
+    pub(crate) fn output(&self, job: JobId) -> PathBuf {
+        self.root.join(OUTPUTS).join(job.to_string())
     }
 
     /// The controller record; absent for flurmctld with only the static TRES.
@@ -213,6 +220,11 @@ impl AttemptDir {
     /// State of the node's energy meter.
     pub(crate) fn meter(&self) -> PathBuf {
         self.durable.with_file_name(METER)
+    }
+
+    /// The directory of the node's [output records](Spool::output).
+    pub(crate) fn outputs(&self) -> PathBuf {
+        self.durable.with_file_name(OUTPUTS)
     }
 
     /// See [`Spool::gpu_sample`].

@@ -33,7 +33,7 @@ pub(crate) enum StepdError {
     #[error("message of {length} bytes exceeds the limit of {limit}")]
     TooLarge { length: usize, limit: usize },
     #[error("invalid reply from the step daemon: {0}")]
-    InvalidReply(String),
+    InvalidReply(#[source] flurm_node::record::Error),
     #[error("the step uses neither PMI nor PMIx")]
     NoPmi,
 }

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use flurm_base::knob::Knob;
-use flurm_node::batch::{BatchEnd, BatchOrder, Facts as BatchFacts, Start};
+use flurm_node::batch::{BatchEnd, BatchOrder, Facts as BatchFacts};
 use flurm_node::cpu_frequency::Request;
 use flurm_rt::{
     AsyncRuntime, Callback, CallbackOutcome, Child, Clock, Container, Env, ExitStatus, Fs, Limit,
@@ -24,6 +24,7 @@ use crate::stepd::directories::{file_in, prepare_tmpdir, prepare_work_dir};
 use crate::stepd::gather::{Gather, only_task};
 use crate::stepd::memory_watch::{MemoryWatch, OUT_OF_MEMORY};
 use crate::stepd::oci::Oci;
+use crate::stepd::output_record::OutputRecorder;
 use crate::stepd::process::{kill_remaining, wait};
 use crate::stepd::socket::{Script, Termination};
 use crate::stepd::spank::Spank;
@@ -107,12 +108,11 @@ async fn run_and_record<E: Env>(
     claimed.map_err(StepError::Claim)?;
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
     let name = batch_container(&scope);
-    let container = env.proc().container(&name).await;
-    let container = container.map_err(StepError::Container)?;
+    let container = env.proc().container(&name).await.map_err(StepError::Container)?;
     let (mut wait_status, slurm_rc);
     let mut gather = Gather::new(setup, dir).await;
-    let (spank, mut task) = (Spank::new(setup, dir), None);
-    match start(setup, dir, order, (&scope, &name), &spank, termination).await {
+    let (spank, mut task, mut output) = (Spank::new(setup, dir), None, None);
+    match start(setup, dir, order, (&scope, &name), &spank, termination, &mut output).await {
         Ok(Started { mut child, spawn, oci }) => {
             script.runs(&spawn, order);
             if let Some(gather) = &mut gather {
@@ -120,6 +120,9 @@ async fn run_and_record<E: Env>(
             }
             let limits = (order.memory_mb, order.ends_together);
             let watch = MemoryWatch::start(env, &setup.conf(), &name, limits);
+            if let Some(output) = &mut output {
+                output.start(env, dir).await;
+            }
             (wait_status, slurm_rc) = (wait(&mut child).await?.0, 0);
             script.exited();
             super::lease::discard_if_expired(env, dir, &order.environment, wait_status).await;
@@ -136,9 +139,8 @@ async fn run_and_record<E: Env>(
                 show_error(env, &text, &spawn).await;
             }
             run_epilog(setup, order, &spawn).await;
-            show_last(env, spank.call(Callback::TaskExit(0, wait_status)).await, Some(&spawn))
-                .await;
-            task = Some(spawn);
+            let outcome = spank.call(Callback::TaskExit(0, wait_status)).await;
+            show_last(env, outcome, Some(task.insert(spawn))).await;
         }
         Err(Failure { errno, status, text }) => {
             tracing::error!(job = order.job.0, "could not start the job: {text}");
@@ -151,11 +153,13 @@ async fn run_and_record<E: Env>(
         gather.record(used).await;
     }
     show_last(env, spank.call(Callback::Exit).await, task.as_ref()).await;
+    if let Some(output) = output {
+        output.end(env, dir).await;
+    }
     pam_session::close(setup).await;
     let (Usage { user_us, system_us, max_rss_kib }, ended_at) = (used, env.clock().wall());
     let end = BatchEnd { status: wait_status, slurm_rc, ended_at, user_us, system_us, max_rss_kib };
-    let kept = env.fs().put(&dir.end(), &end.encode(), 0o600).await;
-    if let Err(error) = kept {
+    if let Err(error) = env.fs().put(&dir.end(), &end.encode(), 0o600).await {
         // The report is still sent; only a restart before it is accepted could lose the exit code.
         tracing::error!(job = order.job.0, "could not record the exit status: {error}");
     }
@@ -257,6 +261,7 @@ async fn start<E: Env>(
     (scope, container): (&str, &str),
     spank: &Spank<E>,
     termination: &Termination,
+    output: &mut Option<OutputRecorder>,
 ) -> Result<Started<E>, Failure> {
     limits::apply(setup, scope, container, &order.holds).await.map_err(setup_failure)?;
     let env = setup.env();
@@ -265,21 +270,11 @@ async fn start<E: Env>(
 
     namespace::join(setup, dir, &order.environment).await.map_err(setup_failure)?;
     pam_session::open(setup, &order.user_name).await.map_err(setup_failure)?;
-    let script = dir.script();
-    let script_path = script.to_string_lossy().into_owned();
-    let conf_path = setup.conf_path().to_string_lossy().into_owned();
-    let (cluster_name, hostname) = (setup.cluster_name(), env.hostname());
-    let facts = BatchFacts {
-        hostname: &hostname,
-        cluster_name: &cluster_name,
-        slurm_conf: &conf_path,
-        script_path: &script_path,
-    };
     let frequency = Request::of_batch(&setup.conf(), order);
     let environment = login::environment(setup, order).await.ok_or_else(login_failure)?;
     let order = &BatchOrder { environment, ..order.clone() };
-    let start = order.start(&facts);
-    let mut spawn = spawn_of(&start, order, user.clone(), &script, container);
+    let mut spawn = spawn_of(setup, order, user.clone(), &dir.script(), container);
+    *output = OutputRecorder::new(env, order, &spawn).await;
     init_plugins(env, spank, &user, &order.work_dir, &mut spawn).await?;
     let conf = setup.conf();
     show_first(env, &cpu_frequency::apply(env, dir, frequency).await, &mut spawn).await;
@@ -447,13 +442,19 @@ fn is_busy(error: &SpawnError) -> bool {
     error.stage == SpawnStage::Exec && error.source.kind() == std::io::ErrorKind::ExecutableFileBusy
 }
 
-fn spawn_of(
-    start: &Start,
+fn spawn_of<E: Env>(
+    setup: &Setup<E>,
     order: &BatchOrder,
     user: User,
     script: &Path,
     container: &str,
 ) -> Spawn {
+    let start = order.start(&BatchFacts {
+        hostname: &setup.env().hostname(),
+        cluster_name: &setup.cluster_name(),
+        slurm_conf: &setup.conf_path().to_string_lossy(),
+        script_path: &script.to_string_lossy(),
+    });
     let file = |path: &String| file_in(&order.work_dir, path, start.append);
     let stderr = match &start.stderr {
         Some(path) if *path != start.stdout => file(path),
@@ -470,6 +471,7 @@ fn spawn_of(
             .iter()
             .map(|(name, soft)| Limit { name: name.clone(), soft: *soft })
             .collect(),
+        address_space_max: flurm_node::rlimits::address_space_max(&setup.conf(), order.memory_mb),
         cpus: order.cpus.clone(),
         stdin: start.stdin.as_ref().map_or(Output::Null, file),
         stdout: file(&start.stdout),

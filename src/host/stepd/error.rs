@@ -10,7 +10,7 @@ use crate::spool::error::SpoolError;
 
 /// Why a step daemon cannot run its step.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum StepError {
+pub enum StepError {
     #[error("could not claim the batch script: {0}")]
     Claim(#[source] io::Error),
     #[error("could not create the container: {0}")]
@@ -42,12 +42,12 @@ pub(crate) enum StepError {
     #[error("killed the step, because this node's lease on the job has expired")]
     LeaseExpired,
     /// A record in the spool cannot be decoded.
-    #[error("{0}")]
-    Undecodable(String),
+    #[error(transparent)]
+    Undecodable(#[from] flurm_node::record::Error),
     /// `--mem-bind` does not fit this machine.
-    #[error("{0}")]
-    MemoryNodes(String),
-    /// Reported by a SPANK plugin or its loader.
+    #[error(transparent)]
+    MemoryNodes(flurm_node::launch::MemoryBindError),
+    /// Reported by a SPANK plugin.
     #[error("{0}")]
     Plugin(String),
     #[error(transparent)]
@@ -58,6 +58,8 @@ pub(crate) enum StepError {
     User(#[from] UserError),
     #[error(transparent)]
     PlugStack(#[from] PlugStackError),
+    #[error(transparent)]
+    PluginLoad(flurm_base::BoxError),
+    #[error("could not read the launch record: {0}")]
+    LaunchRecord(#[source] io::Error),
 }
-
-flurm_base::into_string!(StepError);

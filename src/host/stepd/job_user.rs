@@ -9,7 +9,7 @@ use crate::lookup::Users;
 
 /// Why the job's user is not found.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum UserError {
+pub enum UserError {
     #[error("uid {uid}: {source}")]
     Lookup { uid: u32, source: io::Error },
     #[error("no user has uid {0}")]

@@ -195,7 +195,7 @@ impl<'a, E: Env> Launcher<'a, E> {
         let argv = match order.argv_of(local_id) {
             Ok(argv) if !argv.is_empty() => argv,
             Ok(_) => return Err(self.failed(local_id, "no command given", 1).await),
-            Err(text) => return Err(self.failed(local_id, &text, 1).await),
+            Err(error) => return Err(self.failed(local_id, &error.to_string(), 1).await),
         };
         let mut spawn = self.spawn_of(local_id, argv, container);
         let conf = self.srun.setup.conf();
@@ -410,6 +410,10 @@ impl<'a, E: Env> Launcher<'a, E> {
             work_dir: PathBuf::from(&order.work_dir),
             user: Some(self.user.clone()),
             umask: order.umask(),
+            address_space_max: flurm_node::rlimits::address_space_max(
+                &setup.conf(),
+                order.memory_mb,
+            ),
             limits: limits.map(|(name, soft)| Limit { name, soft }).collect(),
             cpus: order.cpus.get(local_id).cloned().unwrap_or_default(),
             stdin: file(0).unwrap_or(Output::Pipe),

@@ -22,6 +22,7 @@ pub(crate) mod memory_watch;
 pub(crate) mod mpi;
 pub(crate) mod namespace;
 pub(crate) mod oci;
+mod output_record;
 pub(crate) mod pam_session;
 pub(crate) mod process;
 pub(crate) mod reconfigure;
@@ -39,9 +40,10 @@ use flurm_node::step::StepOrder;
 use flurm_rt::{Env, Fs};
 use flurm_wire::EXTERN_STEP;
 
+use self::error::StepError;
 use crate::auth::settings::{ProcessIdentity, Role};
 use crate::notify::Notify;
-use crate::setup::Setup;
+use crate::setup::{Setup, SetupError};
 use crate::spool::{AttemptDir, RECORD_MAX, batch_container, container_name, step_container};
 use crate::stepd::api::Facts;
 use crate::stepd::io::hub::Hub;
@@ -56,19 +58,23 @@ use crate::task::detach;
 ///
 /// # Errors
 /// A file is unreadable or invalid.
-pub async fn load<E: Env>(env: E, conf: &Path, own: &ProcessIdentity) -> Result<Setup<E>, String> {
+pub async fn load<E: Env>(
+    env: E,
+    conf: &Path,
+    own: &ProcessIdentity,
+) -> Result<Setup<E>, SetupError> {
     Setup::load(env, conf, own, Role::Node).await
 }
 
 /// Runs the batch script or step in `dir` and reports its completion. `spool` is the attempt's
 /// directory in `SlurmdSpoolDir`.
-pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<(), String> {
+pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<(), StepError> {
     let env = setup.env().clone();
     let dir = AttemptDir::at(dir, spool);
     setup.controllers().follow(dir.controller());
     setup.controllers().share_preference(dir.last_controller());
     let record = env.fs().read(&dir.launch(), RECORD_MAX).await;
-    let record = record.map_err(|error| format!("could not read the launch record: {error}"))?;
+    let record = record.map_err(StepError::LaunchRecord)?;
     let wake = Notify::default();
     let step = match StepOrder::is_in(&record) {
         true => Some(StepOrder::decode(&record)?),
@@ -78,7 +84,7 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         detach::<E>(reconfigure::run(setup.clone(), wake.clone()));
         let work = Box::pin(extern_step::run(&setup, &dir, order, wake));
         let container = container_of(&setup, order);
-        return Ok(lease::enforce(&env, &dir, (&order.environment, &container), work).await?);
+        return lease::enforce(&env, &dir, (&order.environment, &container), work).await;
     }
     let termination = Termination::default();
     let pmix = match &step {
@@ -110,12 +116,12 @@ pub async fn run<E: Env>(setup: Setup<E>, dir: &Path, spool: &Path) -> Result<()
         let container = container_of(&setup, order);
         let ran = lease::enforce(&env, &dir, (&order.environment, &container), work).await;
         api.close().await;
-        return Ok(ran?);
+        return ran;
     }
     let order = BatchOrder::decode(&record)?;
     let work = Box::pin(batch::run(&setup, &dir, &order, &termination, &script));
     let scope = container_name(&setup.cluster_realm(), &order.node_name, order.job, order.attempt);
-    Ok(lease::enforce(&env, &dir, (&order.environment, &batch_container(&scope)), work).await?)
+    lease::enforce(&env, &dir, (&order.environment, &batch_container(&scope)), work).await
 }
 
 fn container_of<E: Env>(setup: &Setup<E>, order: &StepOrder) -> String {

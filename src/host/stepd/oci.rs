@@ -37,8 +37,8 @@ pub(crate) enum OciError {
     #[error("status {0}")]
     Status(u32),
     /// The bundle's `config.json` or a command of `oci.conf` is invalid.
-    #[error("{0}")]
-    Bundle(String),
+    #[error(transparent)]
+    Bundle(flurm_node::oci::BundleError),
     #[error(transparent)]
     Conf(#[from] ConfError),
     #[error(transparent)]

@@ -89,7 +89,7 @@ impl<E: Env> Spank<E> {
             context: PluginContext::Remote(Box::new(step)),
         };
         let loaded = self.guarded(|plugins| plugins.load(stack)).await;
-        if let Err(error) = loaded.and_then(|loaded| loaded.map_err(StepError::Plugin)) {
+        if let Err(error) = loaded.and_then(|loaded| loaded.map_err(StepError::PluginLoad)) {
             return self.failed(error.to_string()).await;
         }
         self.state().is_active = true;

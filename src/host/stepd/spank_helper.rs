@@ -19,7 +19,7 @@ pub async fn run_slurmd_context<E: Env>(
     conf: (&Conf, &Path),
     answer: impl FnOnce(String),
     stop: impl Future<Output = ()>,
-) -> Result<(), String> {
+) -> Result<(), StepError> {
     let started = async {
         let (plugins, scripts) = load(env, conf, PluginContext::Slurmd).await?;
         call(plugins, Callback::Init).await.map(|()| (plugins, scripts))
@@ -31,7 +31,7 @@ pub async fn run_slurmd_context<E: Env>(
     });
     let (plugins, _) = started?;
     stop.await;
-    Ok(call(plugins, Callback::SlurmdExit).await?)
+    call(plugins, Callback::SlurmdExit).await
 }
 
 /// Calls [`Callback::JobProlog`] or [`Callback::JobEpilog`] for a job, given by its ID, UID and GID.
@@ -43,9 +43,9 @@ pub async fn run_job_script<E: Env>(
     conf: (&Conf, &Path),
     callback: Callback,
     [job, uid, gid]: [u32; 3],
-) -> Result<(), String> {
+) -> Result<(), StepError> {
     let (plugins, _) = load(env, conf, PluginContext::JobScript { job, uid, gid }).await?;
-    Ok(call(plugins, callback).await?)
+    call(plugins, callback).await
 }
 
 async fn load<'a, E: Env>(
@@ -54,13 +54,13 @@ async fn load<'a, E: Env>(
     context: PluginContext,
 ) -> Result<(&'a dyn Plugins, JobScripts), StepError> {
     let host = env.proc().plugins().ok_or(StepError::NoPlugins)?;
-    let (plugins, _) = plugstack::load(env, conf, conf_path).await?;
+    let (plugins, _) = plugstack::read(env, conf, conf_path).await?;
     let (dirs, slurm_conf) = (PlugStack::plugin_dirs(conf), conf_path.to_path_buf());
     Ok((
         host,
         host.load(PluginStack { plugins, dirs, slurm_conf, context })
             .await
-            .map_err(StepError::Plugin)?,
+            .map_err(StepError::PluginLoad)?,
     ))
 }
 

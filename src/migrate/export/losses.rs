@@ -56,7 +56,7 @@ pub(super) fn of_site(old: &Cluster, new: &Cluster, findings: &mut Findings) {
     of_nodes(old, new, findings);
     let terms = |it: &Reservation| {
         let users = (it.users.clone(), it.accounts.clone(), it.licenses.clone());
-        (it.end.since(it.start), it.flags, it.nodes.clone(), users)
+        (it.end.since(it.start), it.flags, it.has_fixed_end, it.nodes.clone(), users)
     };
     for reservation in new.reservations() {
         if old.reservation(&reservation.name).is_none_or(|it| terms(it) != terms(reservation)) {
@@ -68,7 +68,8 @@ pub(super) fn of_site(old: &Cluster, new: &Cluster, findings: &mut Findings) {
         let subject = format!("reservation {}", reservation.name);
         findings.changed(subject, "it was deleted or has ended; slurmctld keeps it until its end");
     }
-    let identity = |it: &flurm_model::Trigger| (it.uid, it.events, it.program.clone());
+    let identity =
+        |it: &flurm_model::Trigger| (it.uid, it.events, it.is_by_sluid, it.program.clone());
     let known: BTreeSet<_> = old.triggers().map(|(_, trigger)| identity(trigger)).collect();
     for (id, _) in new.triggers().filter(|(_, trigger)| !known.contains(&identity(trigger))) {
         findings.lost(format!("trigger {id}"), "set under FLURM; set it again under Slurm");

@@ -26,7 +26,6 @@ const UNSUCCESSFUL: u32 = 9;
 
 /// The result of [`convert`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Exported {
     /// The new contents of `job_state`.
     pub job_state: Vec<u8>,

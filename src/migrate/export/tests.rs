@@ -2,7 +2,7 @@
 
 use flurm_base::JobId;
 use flurm_model::{
-    Actor, Cluster, Command, Hold, JobChanges, PriorityChange, Reason, TaskAct, TaskSet,
+    Actor, Cluster, Hold, JobChanges, Operation, PriorityChange, Reason, TaskAct, TaskSet,
 };
 use flurm_wire::Release;
 
@@ -18,11 +18,11 @@ const CANCEL: TaskAct = TaskAct::Kill { signal: 9, flags: 0 };
 fn act(cluster: &mut Cluster, id: u32, tasks: Option<&str>, act: TaskAct) {
     let (at, job) = (cluster.updated().jobs, JobId(id));
     let command = match (tasks.map(|text| TaskSet::parse(text, 100).unwrap()), act) {
-        (None, TaskAct::Update(changes)) => Command::Update { at, job, by: ROOT, changes },
+        (None, TaskAct::Update(changes)) => Operation::update(job, ROOT, changes).at(at),
         (None, TaskAct::Kill { signal, flags }) => {
-            Command::Kill { at, job, by: ROOT, signal, flags }
+            Operation::Kill { job, by: ROOT, signal, flags }.at(at)
         }
-        (tasks, act) => Command::OfTasks { at, by: ROOT, array: job, tasks, act },
+        (tasks, act) => Operation::OfTasks { by: ROOT, array: job, tasks, act }.at(at),
     };
     let reply = cluster.apply(&command).reply;
     assert!(!matches!(reply, flurm_model::Reply::Refused(_)), "{reply:?}");

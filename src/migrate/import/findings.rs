@@ -27,8 +27,6 @@ pub(super) enum Loss {
     Refused(String),
 }
 
-flurm_base::into_string!(Loss);
-
 /// The consequence of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -44,8 +42,8 @@ pub struct Findings(BTreeMap<(Severity, String), Vec<String>>);
 
 impl Findings {
     /// Notes that `subject`, such as `job 7`, cannot be carried.
-    pub fn lost(&mut self, subject: impl Into<String>, cause: impl Into<String>) {
-        self.0.entry((Severity::Lost, cause.into())).or_default().push(subject.into());
+    pub fn lost(&mut self, subject: impl Into<String>, cause: impl ToString) {
+        self.0.entry((Severity::Lost, cause.to_string())).or_default().push(subject.into());
     }
 
     /// Notes that `subject` is carried with a difference.

@@ -23,7 +23,6 @@ mod reservation;
 mod tests;
 mod trigger;
 
-pub use crate::compat::slurm_state::*;
 pub use accounting::{
     AssocMgrState, DecayTimes, TresState, UsageRecord, UsageState, read_assoc_mgr,
     read_assoc_usage, read_decay_times, read_qos_usage, read_tres,

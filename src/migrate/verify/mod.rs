@@ -18,7 +18,6 @@ pub type Records = BTreeMap<String, Record>;
 
 /// The changes that are allowed between two listings.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Interval {
     /// The least share of the fair-share usage that decay has left.
     pub usage_left: f64,
@@ -28,7 +27,6 @@ pub struct Interval {
 
 /// A record that is missing or has another value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Difference {
     /// The values that identify the record.
     pub record: String,

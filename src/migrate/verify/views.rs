@@ -32,7 +32,6 @@ enum Syntax {
 
 /// The times that the views of the history cover, in Unix time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Window {
     /// The start.
     pub from: i64,

@@ -10,8 +10,8 @@ use flurm_conf::associations::Limits;
 
 use super::accrual_index::{AccrualIndex, Status};
 use crate::cluster::apply::{Context, Events};
-use crate::encoding::sentinels::NOT_ACCRUING;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, Job, Start, compat_rules, enforce, priority_flags};
+use crate::sentinels::NOT_ACCRUING;
+use crate::{CLUSTER_VERSION_LIMITS, Cluster, Job, Start, enforce, legacy, priority_flags};
 
 /// Array tasks that one command gives a place and a record of their own; the rest follow later.
 const SPLITS_MAX: u32 = 1_000;
@@ -89,7 +89,7 @@ impl Cluster {
     /// Whether any enforced limit concerns accrual.
     pub(crate) fn limits_accrual(&self) -> bool {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::limits_accrual(self);
+            return legacy::rules::limits_accrual(self);
         }
         let rules = self.settings.priority.as_ref();
         let always = rules.is_some_and(|rules| rules.has(priority_flags::ACCRUE_ALWAYS));
@@ -137,7 +137,7 @@ impl Cluster {
     /// The changes that the limits require at `now`.
     pub(crate) fn accrual_plan(&self, now: Time) -> Vec<(JobId, Change)> {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::accrual_plan(self, now);
+            return legacy::rules::accrual_plan(self, now);
         }
         if !self.limits_accrual() {
             let waiting = self.pending().filter(|job| Status::of(job) == Status::Waiting);

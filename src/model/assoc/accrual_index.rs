@@ -6,7 +6,7 @@
 use flurm_base::{JobId, Time, work};
 use imbl::{OrdMap, OrdSet};
 
-use crate::encoding::sentinels::NOT_ACCRUING;
+use crate::sentinels::NOT_ACCRUING;
 use crate::{Cluster, Hold, Job, PartitionName};
 
 /// Whether an eligible job has a place.

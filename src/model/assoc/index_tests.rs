@@ -8,7 +8,7 @@ use super::accrual::Change;
 use crate::test_support::{Fixture, ROOT, config, spec};
 use crate::{
     Accounting, Actor, ArrayRequest, AssociationSource, Cluster, Command, Config, Errno, Job,
-    JobBase, JobChanges, JobSpec, Limit, Reason, Reply, TaskSet, enforce,
+    JobBase, JobChanges, JobSpec, Limit, Operation, Reason, Reply, TaskSet, enforce,
 };
 
 const ALICE: u32 = 1000;
@@ -54,7 +54,7 @@ fn job(uid: u32, account: &str, qos: &str) -> JobSpec {
 
 fn submission(fixture: &Fixture, spec: JobSpec) -> Command {
     let by = Actor { uid: spec.uid, privileged: false };
-    Command::Submit { at: fixture.now, key: None, by, spec: Box::new(spec) }
+    Operation::submit(None, by, Box::new(spec)).at(fixture.now)
 }
 
 fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
@@ -99,7 +99,7 @@ fn draw_change(rng: &mut Rng, fixture: &mut Fixture) {
         _ => {
             let reason = pick(rng, &[Reason::Priority, Reason::Resources]);
             let reasons = ids.iter().filter(|_| rng.chance(0.7)).map(|id| (*id, reason)).collect();
-            fixture.apply(&Command::Schedule { at: fixture.now, starts: Vec::new(), reasons });
+            fixture.apply(&Operation::schedule(Vec::new(), reasons).at(fixture.now));
         }
     }
 }
@@ -204,7 +204,7 @@ fn the_accrual_plan_equals_that_from_a_scan_of_the_queue() {
                 assert_eq!(plan, fixture.cluster.plan_from_queue(now), "seed {seed}, step {step}");
                 for (_, change) in plan {
                     match change {
-                        Change::Since(crate::encoding::sentinels::NOT_ACCRUING) => losses += 1,
+                        Change::Since(crate::sentinels::NOT_ACCRUING) => losses += 1,
                         Change::Since(_) => gains += 1,
                         Change::Split(_) => splits += 1,
                     }
@@ -226,7 +226,7 @@ fn queue(limits: &SiteLimits, count: u32) -> Fixture {
     }
     fixture.passes(1);
     let reasons = fixture.cluster.jobs().map(|job| (job.id, Reason::Priority)).collect();
-    fixture.apply(&Command::Schedule { at: fixture.now, starts: Vec::new(), reasons });
+    fixture.apply(&Operation::schedule(Vec::new(), reasons).at(fixture.now));
     fixture
 }
 
@@ -258,7 +258,7 @@ fn the_work_of_a_start_under_an_accrue_limit_does_not_grow_with_the_queue() {
                 fixture.cluster.pending().filter(|job| job.accrues_since().is_some()).count()
             };
             let (before, starts) = (accruing(&fixture), vec![fixture.start_of(JobId(1), &["n1"])]);
-            let command = Command::Schedule { at: fixture.now, starts, reasons: Vec::new() };
+            let command = Operation::schedule(starts, Vec::new()).at(fixture.now);
             let (_, work) = work_of(&mut fixture, &command);
             assert_eq!(fixture.job(JobId(1)).base, JobBase::Running);
             assert_eq!(accruing(&fixture), before, "a waiting job takes the free place");

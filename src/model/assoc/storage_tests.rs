@@ -7,9 +7,9 @@ use flurm_conf::associations::{Associations, parse};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    Accounting, Amounts, AssociationAct, AssociationChanges, AssociationSource, Command, Config,
+    Accounting, Amounts, AssociationAct, AssociationChanges, AssociationSource, Config,
     EnforcePartLimits, Errno, FORMAT_VERSION, JobBase, JobChanges, JobSpec, Limit, LimitUsage,
-    Multifactor, Reason, Reply, enforce,
+    Multifactor, Operation, Reason, Reply, enforce,
 };
 
 const ENFORCED: u16 = enforce::ASSOCIATIONS | enforce::LIMITS | enforce::QOS;
@@ -32,7 +32,7 @@ fn delta(fixture: &Fixture, wanted: &Associations) -> Option<AssociationChanges>
 }
 
 fn acts(fixture: &mut Fixture, act: AssociationAct) -> Reply {
-    fixture.apply(&Command::OfAssociations { at: fixture.now, act: Box::new(act) }).reply
+    fixture.apply(&Operation::OfAssociations { act: Box::new(act) }.at(fixture.now)).reply
 }
 
 fn stores(fixture: &mut Fixture, text: &str) {
@@ -119,8 +119,8 @@ fn adding_a_user_makes_a_small_log_entry() {
     let fixture = stored(&format!("{TREE}{users}"));
     let changes =
         delta(&fixture, &parsed(&format!("{TREE}{users}User - new"))).expect("one more user");
-    let command =
-        Command::OfAssociations { at: fixture.now, act: Box::new(AssociationAct::Change(changes)) };
+    let command = Operation::OfAssociations { act: Box::new(AssociationAct::Change(changes)) }
+        .at(fixture.now);
     assert!(command.encode().len() < 200, "{}", command.encode().len());
 }
 
@@ -209,7 +209,7 @@ fn usage_follows_a_moved_account_and_can_be_reset() {
             &mut fixture,
             AssociationAct::ResetUsage { associations, qos: vec![("normal".into(), 0)] },
         );
-        fixture.apply(&Command::Purge { at: fixture.now });
+        fixture.apply(&Operation::Purge.at(fixture.now));
         fixture.passes(7);
         assert_eq!([wall_s(&fixture, "root", ""), wall_s(&fixture, "c", "alice")], [7.0, 7.0]);
         fixture.suspends(second);

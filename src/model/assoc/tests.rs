@@ -8,7 +8,7 @@ use flurm_conf::associations::{AdminLevel, Associations, parse};
 use crate::assoc::usage::{Rates, Usage};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
-    Accounting, Actor, Amounts, Command, Errno, FairShare, JobSpec, Multifactor, enforce,
+    Accounting, Actor, Amounts, Errno, FairShare, JobSpec, Multifactor, Operation, enforce,
     priority_flags, standings,
 };
 
@@ -39,7 +39,7 @@ fn accounted(text: &str, flags: u16) -> Fixture {
         uids: BTreeMap::from([("alice".into(), ALICE.uid), ("bob".into(), BOB.uid)]),
         ..Accounting::default()
     };
-    fixture.apply(&Command::Configure { at: fixture.now, config: Box::new(config) });
+    fixture.apply(&Operation::configure(Box::new(config)).at(fixture.now));
     fixture
 }
 
@@ -118,7 +118,7 @@ fn a_new_usage_factor_applies_from_its_change_across_a_snapshot() {
     let mut settings = fixture.cluster.settings().clone();
     settings.accounting.associations = associations(&TREE.replace("Factor=2", "Factor=1"));
     fixture.configure(crate::Config { settings, ..config(2) });
-    assert_eq!(fixture.cluster.details(job).unwrap().charged_until, Some(fixture.now));
+    assert_eq!(fixture.cluster.job_history(job).unwrap().charged_until, Some(fixture.now));
     fixture.cluster = crate::Cluster::restore(&fixture.cluster.snapshot()).unwrap();
     fixture.passes(100);
     let cpus =
@@ -228,7 +228,7 @@ fn daily_reset_clears_usage() {
     config.settings = fixture.cluster.settings().clone();
     let rules = config.settings.priority.as_mut().expect("there are rules");
     (rules.reset, rules.half_life) = (Some(crate::UsageReset::Daily), Span(0));
-    fixture.apply(&Command::Configure { at: fixture.now, config: Box::new(config) });
+    fixture.apply(&Operation::configure(Box::new(config)).at(fixture.now));
     let to_midnight = 86_400 - fixture.now.secs().rem_euclid(86_400) as u64;
     fixture.passes(to_midnight - 1_000);
     runs(&mut fixture, 500, None);

@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::JobId;
 
 use crate::assoc::limits::Occasion;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{Actor, Cluster, Errno, Job, JobChanges, JobSpec, Refusal};
+use crate::{Actor, CLUSTER_VERSION_DETAILS, Cluster, Errno, Job, JobChanges, JobSpec, Refusal};
 
 impl Cluster {
     /// Validates an update against associations, QOS and their limits
@@ -63,7 +62,8 @@ impl Cluster {
         tasks: u32,
     ) -> Result<(), Refusal> {
         let stays = (&spec.account, &spec.qos, &spec.partitions)
-            == (&job.spec.account, &job.spec.qos, &job.partitions);
+            == (&job.spec.account, &job.spec.qos, &job.partitions)
+            && spec.qos_choices().eq(job.spec.qos_choices());
         if stays || by.privileged || !self.enforces_limits() {
             return Ok(());
         }

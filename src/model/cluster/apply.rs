@@ -23,10 +23,10 @@
 //!
 //! ```
 //! use flurm_base::{JobId, Time};
-//! use flurm_model::{Actor, Cluster, Command, Reply};
+//! use flurm_model::{Actor, Cluster, Command, Operation, Reply};
 //!
 //! let (at, by) = (Time::from_secs(1_000), Actor { uid: 0, privileged: true });
-//! let entry = Command::Kill { at, job: JobId(7), by, signal: 9, flags: 0 }.encode();
+//! let entry = Operation::Kill { job: JobId(7), by, signal: 9, flags: 0 }.at(at).encode();
 //!
 //! let mut leader = Cluster::default();
 //! let mut follower = Cluster::restore(&leader.snapshot()).unwrap();
@@ -46,9 +46,8 @@ use crate::cluster::index::over_time_limit_of;
 use crate::cluster::job_keys::JobKeys;
 use crate::cluster::occupancy::Holder;
 use crate::{
-    Addition, Allocation, Applied, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Event, Job,
-    JobBase, JobFlags, Node, NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply,
-    compat_rules,
+    Allocation, Applied, CLUSTER_VERSION_LIMITS, Cluster, Command, Errno, Event, Job, JobBase,
+    JobFlags, Node, NodeAllocation, NodeAllocationState, NodeName, Refusal, Reply, legacy,
 };
 
 /// The result of a command handler; `apply` turns an error into [`Reply::Refused`].
@@ -58,16 +57,17 @@ pub(crate) type Events = Vec<Event>;
 /// The table of nodes.
 pub(crate) type Nodes = crate::cluster::table::Table<NodeName, Node>;
 
-/// The time and the addition of the command being applied, and the events that it has emitted so far.
+/// The time of the command being applied, and the events that it has emitted so far.
 pub(crate) struct Context<'a> {
     pub(crate) at: Time,
     pub(crate) events: &'a mut Events,
-    pub(crate) addition: Option<&'a Addition>,
+    /// Whether the command cancels one pending component of a hetjob.
+    pub(crate) is_for_component: bool,
 }
 
 impl<'a> Context<'a> {
     pub(crate) const fn new(at: Time, events: &'a mut Events) -> Self {
-        Self { at, events, addition: None }
+        Self { at, events, is_for_component: false }
     }
 }
 
@@ -76,47 +76,23 @@ impl Cluster {
     /// nothing.
     pub fn apply(&mut self, command: &Command) -> Applied {
         // Sizes and fingerprints of encoded values are part of the state.
-        flurm_base::codec::in_version(self.version(), || match command {
-            Command::Packed { texts, command } => self.apply_packed(texts, command),
-            other => self.apply_unpacked(other, None),
+        flurm_base::codec::in_version(self.version(), || {
+            self.touched.0.clear();
+            self.with_texts(&command.texts, |cluster| match &command.receipt {
+                Some(receipt) => cluster.apply_once(receipt, command),
+                None => cluster.apply_command(command),
+            })
         })
     }
 
-    /// Applies a command that is not a [`Command::Packed`].
-    pub(crate) fn apply_unpacked(
-        &mut self,
-        command: &Command,
-        addition: Option<&Addition>,
-    ) -> Applied {
-        match command {
-            Command::Once { at, request, part, command } => {
-                self.apply_once(*at, *request, part, command.as_deref(), addition)
-            }
-            plain => self.apply_command(plain, addition),
-        }
-    }
-
-    pub(super) fn apply_command(
-        &mut self,
-        command: &Command,
-        addition: Option<&Addition>,
-    ) -> Applied {
+    pub(super) fn apply_command(&mut self, command: &Command) -> Applied {
         let mut events = Vec::new();
-        self.touched.0.clear();
-        let (command, usage) = command.split_usage();
-        self.record_report(command, usage);
+        self.record_report(command);
         let stored_priorities = self.stores_priorities();
-        // The handlers of commands without a time do not read it.
-        let at = command.at().unwrap_or(self.updated.jobs);
-        let cx = &mut Context { at, events: &mut events, addition };
-        let outcome = match addition {
-            _ if self.version() < CLUSTER_VERSION_LIMITS => {
-                compat_rules::dispatch(self, cx, command)
-            }
-            Some(Addition::SubmitKey(key)) => self.submit_once(cx, key, command),
-            Some(Addition::IdleGpus(change)) => self.apply_idle_gpus(cx, change, command),
-            Some(Addition::AsyncSteps(change)) => self.apply_async_change(cx, change, command),
-            _ => self.dispatch_and_reprice(cx, command),
+        let cx = &mut Context::new(command.at, &mut events);
+        let outcome = match self.version() < CLUSTER_VERSION_LIMITS {
+            true => legacy::rules::dispatch(self, cx, command),
+            false => self.dispatch_and_reprice(cx, &command.operation),
         };
         let reply = outcome.unwrap_or_else(Reply::Refused);
         // Re-evaluate the dependents of each job that started or ended. This can append events, so
@@ -212,7 +188,7 @@ impl Cluster {
         self.record_last(at, id, true);
         self.remember_failed_task(at, id);
         self.submitted_requests.remove(&id);
-        self.job_details.remove(&id);
+        self.job_histories.remove(&id);
         self.layer_charges.remove(&id);
         self.forget_run_time(id);
         let job = self.jobs.remove(&id).expect("the job to remove exists");

@@ -128,7 +128,7 @@ impl Cluster {
             ensure(planted || !nodes.any(Node::is_away), "runs on a node that is off or boots")?;
         }
         ensure(job.signals.is_empty() || runs, "signals queued while not running")?;
-        let room = job.making_room.is_some();
+        let room = job.preempt_grace.is_some();
         ensure(!room || runs, "in preemption grace time while not running")?;
         let ended = job.end.is_some();
         ensure(!job.base.is_terminal() || ended, "ended without an end time")?;

@@ -1,107 +1,89 @@
-//! One row for each command. Every column becomes one exhaustive `match`, and none has a default.
+//! One row for each operation. Every column becomes one exhaustive `match`, and none has a default.
 //!
 //! | Column | Gives |
 //! |---|---|
-//! | `time` | [`Command::at`] |
-//! | `since` | [`Command::version_needed`] |
 //! | `data` | The user and the bytes for [`Cluster::data_growth`], if a user's request stores data |
 //! | `apply` | The handler |
 
 use std::slice::from_ref;
 
-use flurm_base::Time;
-
 use crate::cluster::apply::{Context, Outcome};
-use crate::{
-    CLUSTER_VERSION_FAULTS as FAULTS, CLUSTER_VERSION_FEDERATION as FEDERATION,
-    CLUSTER_VERSION_OLDEST as OLDEST, CLUSTER_VERSION_PACKING as PACKING,
-    CLUSTER_VERSION_POLICY as POLICY, CLUSTER_VERSION_SHAPES as SHAPES, Cluster, Command, Errno,
-};
+use crate::{Cluster, Errno, Operation, Reply};
 
-macro_rules! commands {
+macro_rules! operations {
     (
         |$cluster:ident, $cx:ident, $room:ident|
-        $($variant:ident $fields:tt {
-            time: $time:expr,
-            since: $since:expr,
-            data: $data:expr,
-            apply: $apply:expr,
-        })*
+        $($variant:ident $fields:tt { data: $data:expr, apply: $apply:expr, })*
     ) => {
-        #[expect(unused_variables, reason = "a row binds the fields of all its columns")]
-        impl Command {
-            /// The time at which the leader proposed the command, if it records one.
-            pub fn at(&self) -> Option<Time> {
-                match self {
-                    $(Self::$variant $fields => $time,)*
-                }
-            }
-
-            /// The cluster version that introduced the command, whatever it wraps.
-            pub(super) fn since(&self) -> u8 {
-                match self {
-                    $(Self::$variant $fields => $since,)*
-                }
-            }
-        }
-
         #[expect(unused_variables, reason = "a row binds the fields of all its columns")]
         impl Cluster {
             pub(super) fn added_data(
                 &self,
-                command: &Command,
+                operation: &Operation,
                 $room: &dyn Fn(u32) -> u64,
             ) -> Option<(u32, u64)> {
                 let $cluster = self;
-                match command {
-                    $(Command::$variant $fields => $data,)*
+                match operation {
+                    $(Operation::$variant $fields => $data,)*
                 }
             }
 
-            pub(crate) fn dispatch(&mut self, $cx: &mut Context<'_>, command: &Command) -> Outcome {
+            pub(crate) fn dispatch(&mut self, $cx: &mut Context<'_>, operation: &Operation) -> Outcome {
                 let $cluster = self;
-                match command {
-                    $(Command::$variant $fields => $apply,)*
+                match operation {
+                    $(Operation::$variant $fields => $apply,)*
                 }
             }
         }
     };
 }
 
-commands! {
+operations! {
     |cluster, cx, room|
 
     // Submission and job control.
-    Submit { at, key, by, spec } {
-        time: Some(*at), since: OLDEST, data: cluster.submission_growth(*key, from_ref(spec), room),
-        apply: cluster.submit(cx, *key, *by, spec),
+    Submit { key, by, spec, clusters, submit_key } {
+        data: cluster.submission_growth(*key, from_ref(spec), room),
+        apply: cluster.submit_once(cx, submit_key.as_ref(), |cluster, cx| {
+            cluster.submit(cx, *key, *by, spec, clusters.as_deref())
+        }),
     }
-    SubmitHet { at, key, by, specs, client } {
-        time: Some(*at), since: OLDEST, data: cluster.submission_growth(*key, specs, room),
-        apply: cluster.submit_het(cx, *key, *by, specs, client.as_deref()),
+    SubmitHet { key, by, specs, client, submit_key } {
+        data: cluster.submission_growth(*key, specs, room),
+        apply: cluster.submit_once(cx, submit_key.as_ref(), |cluster, cx| {
+            cluster.submit_het(cx, *key, *by, specs, client.as_deref())
+        }),
     }
-    SetCrontab { at, by, uid, text, specs } {
-        time: Some(*at), since: OLDEST,
+    SetCrontab { by, uid, text, specs } {
         data: Some(cluster.crontab_growth(*uid, text.as_deref(), specs, room)),
         apply: cluster.set_crontab(cx, *by, *uid, text.as_deref(), specs),
     }
-    Update { at, job, by, changes } {
-        time: Some(*at), since: OLDEST, data: cluster.update_growth(*job, changes, room),
-        apply: cluster.update_federated(cx, *job, *by, changes, None),
+    Update { job, by, changes, clusters } {
+        data: cluster.update_growth(*job, changes, room),
+        apply: cluster.update_federated(cx, *job, *by, changes, clusters.as_deref()),
     }
-    Requeue { at, job, by: _, flags } {
-        time: Some(*at), since: OLDEST, data: None,
+    Requeue { job, by: _, flags } {
+        data: None,
         apply: {
             cluster.check_controlled_here(*job, true)?;
             cluster.requeue_job(cx, *job, *flags)
         },
     }
-    Kill { at, job, by, signal, flags } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.kill(cx, *job, *by, *signal, *flags),
+    Kill { job, by, signal, flags } {
+        data: None, apply: cluster.kill(cx, *job, *by, *signal, *flags),
     }
-    Suspend { at, job, by: _, resume } {
-        time: Some(*at), since: OLDEST, data: None,
+    KillComponent { job, by, signal, flags } {
+        data: None,
+        apply: {
+            cx.is_for_component = true;
+            cluster.kill(cx, *job, *by, *signal, *flags)
+        },
+    }
+    OfIdleGpus { job, by, change, requeues } {
+        data: None, apply: cluster.apply_idle_gpus(cx, *job, *by, change, *requeues),
+    }
+    Suspend { job, by: _, resume } {
+        data: None,
         apply: if cluster.job(*job).is_some_and(|job| job.het.is_some()) {
             // A hetjob can only be suspended as a whole.
             Err(Errno::NotWholeHetJob.into())
@@ -109,287 +91,231 @@ commands! {
             cluster.suspend(cx, *job, *resume)
         },
     }
-    Top { at, by, jobs } {
-        time: Some(*at), since: OLDEST, data: cluster.top_growth(jobs),
+    Top { by, jobs } {
+        data: cluster.top_growth(jobs),
         apply: cluster.top(cx, *by, jobs),
     }
-    OfTasks { at, by, array, tasks, act } {
-        time: Some(*at), since: OLDEST,
+    OfTasks { by, array, tasks, act } {
         data: cluster.tasks_growth(*array, tasks.as_ref(), act, room),
         apply: cluster.act_on_tasks(cx, *by, *array, tasks.as_ref(), act),
     }
-    OfHet { at, by, leader, act } {
-        time: Some(*at), since: OLDEST, data: cluster.hetjob_growth(*leader, act, room),
+    OfHet { by, leader, act } {
+        data: cluster.hetjob_growth(*leader, act, room),
         apply: cluster.act_on_het(cx, *by, *leader, act),
     }
 
     // Scheduling and timers.
-    Schedule { at, starts, reasons } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.schedule(cx, starts, &[], reasons)),
+    Schedule { starts, reasons, selected, submission } {
+        data: None, apply: Ok(cluster.schedule(cx, starts, selected, reasons, *submission)),
     }
-    ScheduleSelected { at, starts, selected, reasons } {
-        time: Some(*at), since: SHAPES, data: None,
-        apply: Ok(cluster.schedule(cx, starts, selected, reasons)),
+    Preempt { job, attempt, partition, victims } {
+        data: None, apply: Ok(cluster.preempt(cx, (*job, *attempt), partition, victims)),
     }
-    Preempt { at, job, attempt, partition, victims } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.preempt(cx, (*job, *attempt), partition, victims)),
+    RotateTimeSlices { stop, go } {
+        data: None, apply: Ok(cluster.rotate_time_slices(cx, stop, go)),
     }
-    TakeTurns { at, stop, go } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.rotate_time_slices(cx, stop, go)),
+    EvaluateDependencies {} {
+        data: None, apply: Ok(cluster.evaluate_deferred(cx)),
     }
-    EvaluateDependencies { at } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.evaluate_deferred(cx)),
+    Warn { job, attempt } {
+        data: None, apply: Ok(cluster.warn(cx, *job, *attempt)),
     }
-    Warn { at, job, attempt } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.warn(cx, *job, *attempt)),
+    MarkPassed { job, attempt } {
+        data: None, apply: Ok(cluster.mark_passed(cx.at, *job, *attempt)),
     }
-    MarkPassed { at, job, attempt } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.mark_passed(cx.at, *job, *attempt)),
+    TimeLimitReached { job, attempt } {
+        data: None, apply: Ok(cluster.time_limit_reached(cx, *job, *attempt)),
     }
-    TimeLimitReached { at, job, attempt } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.time_limit_reached(cx, *job, *attempt)),
+    Quarantine { job, attempt } {
+        data: None, apply: Ok(cluster.quarantine(cx, *job, *attempt)),
     }
-    Quarantine { at, job, attempt } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.quarantine(cx, *job, *attempt)),
-    }
-    Purge { at } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.purge(cx)),
+    Purge {} {
+        data: None, apply: Ok(cluster.purge(cx)),
     }
 
     // Reports about jobs.
-    NodePrepared { at, job, attempt, node, errno } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.node_prepared(cx, *job, *attempt, node, *errno)),
+    NodePrepared { job, attempt, node, errno } {
+        data: None, apply: Ok(cluster.node_prepared(cx, *job, *attempt, node, *errno)),
     }
-    LaunchConfirmed { at, job, attempt, node } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.launch_confirmed(cx, *job, *attempt, node)),
+    LaunchConfirmed { job, attempt, node } {
+        data: None, apply: Ok(cluster.launch_confirmed(cx, *job, *attempt, node)),
     }
-    LaunchFailed { at, job, attempt, node, errno } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.launch_failed(cx, *job, *attempt, node, *errno)),
+    LaunchFailed { job, attempt, node, errno } {
+        data: None, apply: Ok(cluster.launch_failed(cx, *job, *attempt, node, *errno)),
     }
-    BatchComplete { at, end } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.batch_complete(cx, end)),
+    BatchComplete { end, usage: _ } {
+        data: None, apply: Ok(cluster.batch_complete(cx, end)),
     }
-    EpilogComplete { at, job, attempt, node, rc } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.epilog_complete(cx, *job, *attempt, node, *rc)),
+    EpilogComplete { job, attempt, node, rc } {
+        data: None, apply: Ok(cluster.epilog_complete(cx, *job, *attempt, node, *rc)),
     }
     SignalDelivered { job, attempt, sequence } {
-        time: None, since: OLDEST, data: None,
-        apply: Ok(cluster.signal_delivered(*job, *attempt, *sequence, cx.events)),
+        data: None, apply: Ok(cluster.signal_delivered(*job, *attempt, *sequence, cx.events)),
     }
-    SuspensionTold { at, job, attempt, node, sequence } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.suspension_confirmed(cx, *job, *attempt, node, *sequence)),
+    SuspendConfirmed { job, attempt, node, sequence } {
+        data: None, apply: Ok(cluster.suspension_confirmed(cx, *job, *attempt, node, *sequence)),
     }
-    MailSent { at, job, kind, written } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.mail_sent(cx, *job, *kind, *written)),
+    MailSent { job, kind, written } {
+        data: None, apply: Ok(cluster.mail_sent(cx, *job, *kind, *written)),
     }
-    ProgramRan { at, job, attempt, program, failed } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.program_ran(cx, *job, *attempt, *program, *failed)),
+    ProgramRan { job, attempt, program, failed } {
+        data: None, apply: Ok(cluster.program_ran(cx, *job, *attempt, *program, *failed)),
     }
-    OfBurst { at, job, act } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.act_on_burst(cx, *job, act),
+    OfBurst { job, act } {
+        data: None, apply: cluster.act_on_burst(cx, *job, act),
     }
 
     // Allocations and steps.
-    Allocate { at, key, by, spec, client } {
-        time: Some(*at), since: OLDEST, data: cluster.submission_growth(*key, from_ref(spec), room),
-        apply: cluster.allocate(cx, *key, *by, spec, client),
+    Allocate { key, by, spec, client, clusters } {
+        data: cluster.submission_growth(*key, from_ref(spec), room),
+        apply: {
+            let reply = cluster.submit(cx, *key, *by, spec, clusters.as_deref())?;
+            cluster.attach_client(cx.at, &reply, client);
+            Ok(reply)
+        },
     }
-    AllocationOver { at, job, by, status } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.allocation_over(cx, *job, *by, *status),
+    AllocationOver { job, by, status } {
+        data: None, apply: cluster.allocation_over(cx, *job, *by, *status),
     }
-    ClientSilent { at, job, attempt } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.client_timed_out(cx, *job, *attempt)),
+    ClientSilent { job, attempt } {
+        data: None, apply: Ok(cluster.client_timed_out(cx, *job, *attempt)),
     }
-    NewsTold { at, job, attempt, news } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.notice_delivered(cx.at, *job, *attempt, *news)),
+    NoticeDelivered { job, attempt, news } {
+        data: None, apply: Ok(cluster.notice_delivered(cx.at, *job, *attempt, *news)),
     }
-    CreateStep { at, job, key, spec } {
-        time: Some(*at), since: OLDEST, data: cluster.step_growth(*job, *key, spec),
-        apply: cluster.create_step(cx, *job, *key, spec, None),
+    PlaceStep { job, key, spec, options, launch } {
+        data: {
+            let (uid, bytes) = cluster.step_growth(*job, *key, spec)?;
+            Some((uid, bytes + launch.as_ref().map_or(0, |launch| launch.0.len() as u64)))
+        },
+        apply: match (options.as_deref(), launch) {
+            (Some(options), Some(launch)) => cluster.submit_async_step(cx, *job, spec, options, launch),
+            (options, _) => cluster.create_step(cx, *job, *key, spec, options),
+        },
     }
-    PlaceStep { at, job, key, spec, options } {
-        time: Some(*at), since: SHAPES, data: cluster.step_growth(*job, *key, spec),
-        apply: cluster.create_step(cx, *job, *key, spec, Some(options)),
+    OfAsyncSteps { change } {
+        data: None, apply: cluster.apply_async_change(cx, change),
     }
-    StepPartEnded { at, job, attempt, step, range, status } {
-        time: Some(*at), since: OLDEST, data: None,
+    StepPartEnded { job, attempt, step, range, status, usage: _ } {
+        data: None,
         apply: {
             let part = (*step, range.0, range.1);
             Ok(cluster.step_part_ended(cx, *job, *attempt, part, *status))
         },
     }
-    SignalStep { at, job, step, signal, flags } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.signal_step(cx, *job, *step, *signal, *flags),
+    SignalStep { job, step, signal, flags, killer } {
+        data: None, apply: cluster.signal_step(cx, *job, *step, (*signal, *flags), *killer),
     }
     StepSignalDelivered { job, attempt, step, sequence } {
-        time: None, since: OLDEST, data: None,
-        apply: Ok(cluster.step_signal_delivered(*job, *attempt, *step, *sequence)),
+        data: None, apply: Ok(cluster.step_signal_delivered(*job, *attempt, *step, *sequence)),
     }
-    UpdateStep { at, job, step, time_limit } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.update_step(cx, *job, *step, *time_limit),
+    UpdateStep { job, step, time_limit } {
+        data: None, apply: cluster.update_step(cx, *job, *step, *time_limit),
     }
-    StepTimeLimitReached { at, job, attempt, step } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.step_limit_reached(cx, *job, *attempt, *step)),
+    StepTimeLimitReached { job, attempt, step } {
+        data: None, apply: Ok(cluster.step_limit_reached(cx, *job, *attempt, *step)),
     }
 
     // Nodes.
-    NodeRegistered { at, node, facts, running } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.node_registered(cx, node, facts, running),
+    NodeRegistered { node, facts, running, features } {
+        data: None, apply: cluster.node_registered(cx, node, facts, running, features.as_ref()),
     }
-    NodeResponding { at, node, cpu_load, free_memory_mb } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.node_responding(cx, node, *cpu_load, *free_memory_mb),
+    NodeResponding { node, cpu_load, free_memory_mb } {
+        data: None, apply: cluster.node_responding(cx, node, *cpu_load, *free_memory_mb),
     }
-    NodeNotResponding { at, node } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.node_not_responding(cx, node),
+    NodeNotResponding { node } {
+        data: None, apply: cluster.node_not_responding(cx, node),
     }
-    NodeDown { at, node, cause } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.node_down(cx, node, *cause),
+    NodeDown { node, cause } {
+        data: None, apply: cluster.node_down(cx, node, *cause),
     }
-    NodeLost { at, node } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.node_lost(cx, node)),
+    NodeLost { node } {
+        data: None, apply: Ok(cluster.node_lost(cx, node)),
     }
-    NodeFenced { at, node, since, fence } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.node_fenced(cx, node, *since, *fence)),
+    NodeFenced { node, since, fence } {
+        data: None, apply: Ok(cluster.node_fenced(cx, node, *since, *fence)),
     }
-    UpdateNode { at, node, by, changes } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.update_node(cx, node, *by, changes),
+    UpdateNode { node, by, changes } {
+        data: None, apply: cluster.update_node(cx, node, *by, changes),
     }
-    CreateNodes { at, nodes } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.create_nodes(cx, nodes),
+    CreateNodes { nodes, settings } {
+        data: None, apply: cluster.create_nodes(cx, nodes, settings.unwrap_or_default()),
     }
-    DeleteNode { at, node } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.delete_node(cx, node),
+    DeleteNode { node } {
+        data: None, apply: cluster.delete_node(cx, node),
     }
-    Reboot { at, node, by, asap, next_state, reason } {
-        time: Some(*at), since: OLDEST, data: None,
+    Reboot { node, by, asap, next_state, reason } {
+        data: None,
         apply: {
             let request = (*asap, *next_state, reason.as_deref());
             cluster.reboot(cx, node, *by, request)
         },
     }
-    Power { at, step, nodes } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.power(cx, *step, nodes)),
+    Power { step, nodes } {
+        data: None, apply: Ok(cluster.power(cx, *step, nodes)),
     }
-    PowerTold { at, program, since, nodes } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.power_program_ran(cx, (*program, *since), nodes)),
+    PowerProgramRan { program, since, nodes } {
+        data: None, apply: Ok(cluster.power_program_ran(cx, (*program, *since), nodes)),
     }
-    EnergyUsed { at, readings } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.energy_used(cx, readings)),
+    EnergyUsed { readings } {
+        data: None, apply: Ok(cluster.energy_used(cx, readings)),
     }
 
     // Partitions and reservations.
-    UpdatePartition { at, by: _, create, partition } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.update_partition(cx, *create, partition),
+    UpdatePartition { by: _, create, partition } {
+        data: None, apply: cluster.update_partition(cx, *create, partition),
     }
-    DeletePartition { at, by: _, partition } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.delete_partition(cx, partition),
+    DeletePartition { by: _, partition } {
+        data: None, apply: cluster.delete_partition(cx, partition),
     }
-    PutReservation { at, by: _, create, reservation } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.put_reservation(cx, *create, reservation),
+    PutReservation { by: _, create, reservation } {
+        data: None, apply: cluster.put_reservation(cx, *create, reservation),
     }
-    DeleteReservation { at, by: _, name } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.delete_reservation(cx, name),
+    DeleteReservation { by: _, name } {
+        data: None, apply: cluster.delete_reservation(cx, name),
     }
-    JudgeReservation { at, name } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.evaluate_reservation(cx, name)),
+    EvaluateReservation { name } {
+        data: None, apply: Ok(cluster.evaluate_reservation(cx, name)),
     }
-    ReservationOver { at, name } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.reservation_over(cx, name)),
+    ReservationOver { name } {
+        data: None, apply: Ok(cluster.reservation_over(cx, name)),
     }
 
     // The cluster as a whole.
-    Configure { at, config } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.configure(cx, config),
+    Configure { config, details } {
+        data: None, apply: cluster.configure(cx, config, details.as_deref()),
     }
-    Tune { at, tune } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.tune(cx.at, *tune),
+    ReplaceSettingDetails { details } {
+        data: None, apply: Ok(cluster.replace_setting_details(cx, details)),
     }
-    UsersFound { at, uids } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: Ok(cluster.users_found(cx, uids)),
+    Tune { tune } {
+        data: None, apply: cluster.tune(cx.at, *tune),
     }
-    OfAssociations { at, act } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.act_on_associations(cx, act),
+    UsersFound { uids } {
+        data: None, apply: Ok(cluster.users_found(cx, uids)),
     }
-    OfSiteFactor { at, act } {
-        time: Some(*at), since: POLICY, data: None,
-        apply: cluster.act_on_site_factor(cx, act),
+    OfAssociations { act } {
+        data: None, apply: cluster.act_on_associations(cx, act),
     }
-    OfTriggers { at, act } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.act_on_triggers(cx.at, act),
+    OfSiteFactor { act } {
+        data: None, apply: cluster.act_on_site_factor(cx, act),
     }
-    OfOutbox { at, act } {
-        time: Some(*at), since: OLDEST, data: None,
-        apply: cluster.act_on_outbox(cx.at, act),
+    OfTriggers { act } {
+        data: None, apply: cluster.act_on_triggers(cx.at, act),
     }
-    OfFederation { at, act } {
-        time: Some(*at), since: FEDERATION, data: None,
-        apply: cluster.act_on_federation(cx, act),
+    OfOutbox { act } {
+        data: None, apply: cluster.act_on_outbox(cx.at, act),
     }
-    OfCluster { at, act } {
-        time: Some(*at), since: act.version_needed(), data: None,
-        apply: cluster.act_on_cluster(cx, act),
+    OfFederation { act } {
+        data: None, apply: cluster.act_on_federation(cx, act),
     }
-
-    // `apply` has removed these wrappers, unless they are nested.
-    WithUsage { report, .. } {
-        time: report.at(), since: OLDEST, data: None,
-        apply: Err(Errno::NotSupported.into()),
+    OfCluster { act } {
+        data: None, apply: cluster.act_on_cluster(cx, act),
     }
-    Once { at, .. } {
-        time: Some(*at), since: FAULTS, data: None,
-        apply: Err(Errno::NotSupported.into()),
+    OpenReceipt {} {
+        data: None, apply: Ok(Reply::Done),
     }
-    Packed { texts, command } {
-        time: command.at(),
-        since: texts.addition.as_deref().map_or(PACKING, crate::Addition::version_needed),
-        data: None,
-        apply: Err(Errno::NotSupported.into()),
+    Unsupported { clusters: _ } {
+        data: None, apply: Err(Errno::NotSupported.into()),
     }
 }

@@ -10,7 +10,7 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Context;
-use crate::{Cluster, Command, ControllerConf, Event, Node, NodeBase, NodeName};
+use crate::{Cluster, Command, ControllerConf, Event, Node, NodeBase, NodeName, Operation};
 
 /// Job IDs that are skipped for each day, or part of one, since the state last changed.
 pub const JOB_IDS_SKIPPED_PER_DAY: u64 = 1_000_000;
@@ -112,8 +112,8 @@ impl Cluster {
         if self.epoch.awaited.is_empty() {
             return;
         }
-        let registered = match command {
-            Command::NodeRegistered { node, .. } => Some(node),
+        let registered = match &command.operation {
+            Operation::NodeRegistered { node, .. } => Some(node),
             _ => None,
         };
         let changed = events.iter().filter_map(|event| match event {
@@ -141,7 +141,7 @@ mod tests {
 
     fn begin(fixture: &mut Fixture) {
         let act = ClusterAct::BeginEpoch(NewEpoch::default());
-        fixture.apply(&Command::OfCluster { at: fixture.now, act });
+        fixture.apply(&Operation::OfCluster { act }.at(fixture.now));
     }
 
     #[test]
@@ -166,13 +166,9 @@ mod tests {
         fixture.registers_with("n2", facts(), &[(job, attempt)]);
         fixture.operator("n3", NodeStateChange::Down);
         assert!(fixture.cluster.awaited_nodes().eq([&name("n2")]));
-        fixture.apply(&Command::EpilogComplete {
-            at: fixture.now,
-            job,
-            attempt,
-            node: name("n2"),
-            rc: 0,
-        });
+        fixture.apply(
+            &Operation::EpilogComplete { job, attempt, node: name("n2"), rc: 0 }.at(fixture.now),
+        );
         assert_eq!(fixture.cluster.awaited_nodes().len(), 0);
     }
 

@@ -7,11 +7,11 @@
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, PRIORITY_FIRST};
-use crate::encoding::sentinels::NOT_ACCRUING;
+use crate::sentinels::NOT_ACCRUING;
 use crate::{
     Actor, Cluster, ClusterAct, Command, Config, Crontab, FORMAT_VERSION, Hold, Job, JobBase,
-    JobKey, JobSpec, JobSteps, NewEpoch, Node, NodeName, PartitionName, Reason, Refusal, Reply,
-    Reservation, Usage,
+    JobKey, JobSpec, JobSteps, NewEpoch, Node, NodeName, Operation, PartitionName, Reason, Refusal,
+    Reply, Reservation, Usage,
 };
 
 /// A state under construction. Add nodes first, and jobs in the order of their submission.
@@ -29,8 +29,8 @@ impl Import {
     /// The configuration is inconsistent.
     pub fn new(at: Time, config: Config, cluster_id: Option<u16>) -> Result<Self, Refusal> {
         let mut import = Self { cluster: Cluster::default(), at, has_epoch: false };
-        import.apply(&Command::OfCluster { at, act: ClusterAct::Finalize(FORMAT_VERSION) })?;
-        import.apply(&Command::Configure { at, config: Box::new(config) })?;
+        import.apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(at))?;
+        import.apply(&Operation::configure(Box::new(config)).at(at))?;
         if let Some(id) = cluster_id.filter(|id| *id != 0) {
             import.cluster.cluster_id = id;
         }

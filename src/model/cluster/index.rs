@@ -18,7 +18,7 @@ use crate::job::dependency::singleton::NameKey;
 use crate::resources::license::hierarchical::Hierarchy;
 use crate::{
     Allocation, ArrayIndex, Cluster, GresPart, GresUses, Job, JobBase, JobSteps, Limit, Node,
-    NodeAllocation, NodeAllocationState, NodeName, Partition, PartitionName, Settings, annotation,
+    NodeAllocation, NodeAllocationState, NodeName, Partition, PartitionName, Settings,
 };
 
 /// Pending and running job counts of one user.
@@ -178,7 +178,7 @@ impl Index {
     pub(crate) fn order_tables(&mut self, cluster: &Cluster) {
         self.fabrics = Arc::new(crate::Fabrics::of(cluster));
         self.hierarchies = Hierarchy::all_of(cluster);
-        self.cores_per_gpu = cluster.settings.cores_per_gpu().into();
+        self.cores_per_gpu = cluster.settings.fabric.cores_per_gpu().into();
         let ranked = cluster.nodes.values().enumerate();
         let mut nodes: Vec<_> = ranked.map(|(rank, n)| (n.index, rank, &n.conf.name)).collect();
         nodes.sort();
@@ -402,11 +402,8 @@ pub(crate) fn end_due(job: &Job, over_time: Limit) -> Option<Time> {
     };
     let is_late = flurm_base::planted::is("model_ends_jobs_late");
     let limit = limit.map(|end| if is_late { end + Span::secs(60) } else { end });
-    let room = job.making_room.map(|room| room.until);
-    let is_spared = || {
-        job.base == JobBase::Suspended
-            && job.spec.requests.has::<annotation::SparedWhileSuspended>()
-    };
+    let room = job.preempt_grace.map(|room| room.until);
+    let is_spared = || job.base == JobBase::Suspended && job.details().is_spared_while_suspended;
     let reserved = job.leaves_by.filter(|_| !is_spared());
     [limit, job.deadline_due(), room, reserved].into_iter().flatten().min()
 }

@@ -69,7 +69,7 @@ job_keys! {
     bursting: JobId = job.burst.as_ref().filter(|it| it.stage != BurstStage::Over).map(|_| id),
     programs: JobId = job.programs.any().then_some(id),
     unready: JobId = (!job.unready.is_empty()).then_some(id),
-    mailing: JobId = (!job.letters.is_empty()).then_some(id),
+    mailing: JobId = (!job.pending_mail.is_empty()).then_some(id),
     marks: (Time, JobId) = job.mark_next().map(|(due, _)| (due, id)),
     launching: JobId = matches!(job.launch, Launch::Needed { .. }).then_some(id),
     signalling: JobId = (!job.signals.is_empty()).then_some(id),

@@ -1,5 +1,6 @@
 //! The replicated [`Cluster`] state and its queries.
 
+pub(crate) mod access;
 pub(crate) mod apply;
 pub(crate) mod check;
 pub(crate) mod data;
@@ -29,10 +30,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::index::Index;
 use crate::cluster::table::Table;
-use crate::codec::{self, CodecError, KIND_COMMAND};
 use crate::{
-    Command, EndCause, Job, JobSteps, Launch, Node, NodeAllocationState, NodeBase, NodeFlags,
-    NodeName, NodeUse, Order, Partition, PartitionName, Settings, Tenants,
+    EndCause, Job, JobSteps, Launch, Node, NodeAllocationState, NodeBase, NodeFlags, NodeName,
+    NodeUse, Order, Partition, PartitionName, Settings, Tenants,
 };
 
 /// Number of nodes that [`Cluster::nodes`] looks up by name.
@@ -145,7 +145,7 @@ pub struct Cluster {
     pub(crate) upgraded_from: Option<u8>,
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
-    pub(crate) job_details: OrdMap<JobId, crate::job::details::Details>,
+    pub(crate) job_histories: OrdMap<JobId, crate::job::history::History>,
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
     pub(crate) setting_details: Shared<crate::SettingDetails>,
@@ -159,6 +159,9 @@ pub struct Cluster {
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
     pub(crate) layer_charges: OrdMap<JobId, Vec<crate::resources::license::hierarchical::Charge>>,
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub(crate) access: access::Access,
     #[serde(skip)]
     pub(crate) index: Index,
     #[serde(skip)]
@@ -207,11 +210,6 @@ impl Cluster {
         self.jobs.records().values()
     }
 
-    /// Like [`Self::job_records`], from ID `first` on.
-    pub fn job_records_from(&self, first: JobId) -> impl Iterator<Item = &Arc<Job>> {
-        self.jobs.records().range(first..).map(|(_, job)| job)
-    }
-
     /// One of [`Self::job_records`].
     pub fn job_record(&self, id: JobId) -> Option<&Arc<Job>> {
         self.jobs.records().get(&id)
@@ -227,14 +225,6 @@ impl Cluster {
     /// time in proportion to the changes, unless a snapshot was restored in between.
     pub fn jobs_changed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = JobId> {
         table::changed_keys(older.jobs.records(), self.jobs.records()).copied()
-    }
-
-    /// Like [`Self::jobs_changed_since`], for node records. Allocations are not part of those.
-    pub fn nodes_changed_since<'a>(
-        &'a self,
-        older: &'a Self,
-    ) -> impl Iterator<Item = &'a NodeName> {
-        self.nodes.changed_since(&older.nodes)
     }
 
     /// Jobs that the last command added, changed or purged, unordered and possibly repeated. All
@@ -379,12 +369,6 @@ impl Cluster {
         self.gres_of(name).iter().any(crate::GresPart::has_places)
     }
 
-    /// The free cores and devices of a node; `None` unless [`Self::has_places`].
-    pub fn room_of(&self, name: &str) -> Option<crate::NodeRoom> {
-        let parts = self.gres_shared(name).filter(|_| self.has_places(name))?;
-        Some(self.room_with(name, parts, self.index.cores_taken(name)))
-    }
-
     /// The free cores and devices of any node; `parts` is its [`Self::gres_shared`].
     pub fn room_on(&self, node: &Node, parts: Arc<[crate::GresPart]>) -> crate::NodeRoom {
         let name = &node.conf.name;
@@ -426,7 +410,6 @@ impl Cluster {
         let selection = crate::shape::allocation::Rules {
             in_blocks: self.settings.cores_in_blocks,
             one_task_per_core: self.settings.one_task_per_core,
-            is_legacy: self.version() < crate::CLUSTER_VERSION_SHAPES,
             restricts_cores: !self.index.cores_per_gpu.is_empty(),
         };
         crate::resources::gres_select::CoreRules { unit, selection }
@@ -512,11 +495,6 @@ impl Cluster {
         self.holding().chain(waiting.map(|id| &self.jobs[id]))
     }
 
-    /// A user's pending and running job counts.
-    pub fn user_counts(&self, uid: u32) -> (u32, u32) {
-        self.index.users.get(&uid).map_or((0, 0), |counts| (counts.pending, counts.running))
-    }
-
     /// The latest time at which a running job ends; `None` if unlimited.
     pub fn ends_by(&self, job: &Job) -> Option<Time> {
         let over = crate::cluster::index::over_time_limit_of(&self.partitions, &self.settings, job);
@@ -528,7 +506,7 @@ impl Cluster {
         self.index.deadlines.get_min().map(|(at, _)| *at)
     }
 
-    /// Attempts past their time limit or deadline, for [`Command::TimeLimitReached`].
+    /// Attempts past their time limit or deadline, for [`Operation::TimeLimitReached`].
     pub fn time_limits_reached(&self, now: Time) -> impl Iterator<Item = (JobId, AttemptId)> {
         let due = self.index.deadlines.iter().take_while(move |(at, _)| *at <= now);
         due.map(|(_, id)| (*id, self.jobs[id].attempt))
@@ -539,13 +517,13 @@ impl Cluster {
         self.index.warnings.get_min().map(|(at, _)| *at)
     }
 
-    /// Attempts whose `--signal` warning is due, for [`Command::Warn`].
+    /// Attempts whose `--signal` warning is due, for [`Operation::Warn`].
     pub fn warnings_due(&self, now: Time) -> impl Iterator<Item = (JobId, AttemptId)> {
         let due = self.index.warnings.iter().take_while(move |(at, _)| *at <= now);
         due.map(|(_, id)| (*id, self.jobs[id].attempt))
     }
 
-    /// The earliest time at which [`Command::Purge`] would remove a job.
+    /// The earliest time at which [`Operation::Purge`] would remove a job.
     pub fn purge_next(&self) -> Option<Time> {
         let age = self.settings.job_age_min;
         let (ended, _) = self.index.finished.iter().find(|(_, id)| self.may_purge(*id))?;
@@ -590,14 +568,6 @@ impl Cluster {
             node: name.clone(),
         };
         orphans.map(order).collect()
-    }
-
-    /// The orders of one job.
-    pub fn orders_of(&self, id: JobId) -> Vec<Order> {
-        let launch = self.launch_order(id);
-        let ends = self.terminate_orders(id);
-        let all = launch.into_iter().chain(ends).chain(self.signal_orders(id));
-        all.chain(self.step_orders(id)).chain(self.suspend_orders(id)).collect()
     }
 
     fn launch_order(&self, id: JobId) -> Option<Order> {
@@ -707,26 +677,5 @@ impl Cluster {
             + index.powered.len()
             + index.resuming.len()
             + index.bursting.len()
-    }
-}
-
-impl Command {
-    /// Separates a [`Command::WithUsage`] into its report and usage; other commands have no usage.
-    pub fn split_usage(&self) -> (&Self, Option<&crate::StepUsage>) {
-        match self {
-            Self::WithUsage { report, usage } => (report, Some(usage)),
-            other => (other, None),
-        }
-    }
-
-    /// Serializes the command in the newest format. The Raft log needs [`Self::encode_for`].
-    pub fn encode(&self) -> Vec<u8> {
-        codec::encode(KIND_COMMAND, self)
-    }
-
-    /// Deserializes a command from the Raft log. An unknown command is an error that must stop the
-    /// process: skipping it would make replicas diverge.
-    pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
-        crate::command::stamp::decode(bytes)
     }
 }

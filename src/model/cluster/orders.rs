@@ -21,7 +21,7 @@ pub enum Order {
         /// The batch host.
         node: NodeName,
     },
-    /// Run a node's prolog for an attempt; confirmed with `Command::NodePrepared`.
+    /// Run a node's prolog for an attempt; confirmed with `Operation::NodePrepared`.
     Prepare {
         /// Job ID.
         job: JobId,
@@ -43,7 +43,7 @@ pub enum Order {
         /// When termination began.
         since: Time,
     },
-    /// Terminate an orphaned attempt; confirmed with `Command::EpilogComplete`.
+    /// Terminate an orphaned attempt; confirmed with `Operation::EpilogComplete`.
     EndOrphan {
         /// Job ID, which may be unknown to the controller.
         job: JobId,
@@ -64,10 +64,10 @@ pub enum Order {
         signal: u16,
         /// Slurm's `KILL_*` flags.
         flags: u16,
-        /// To be confirmed with `Command::SignalDelivered`.
+        /// To be confirmed with `Operation::SignalDelivered`.
         sequence: u32,
     },
-    /// Notify the client of an allocation; confirmed with `Command::NewsTold`.
+    /// Notify the client of an allocation; confirmed with `Operation::NoticeDelivered`.
     Tell {
         /// Job ID.
         job: JobId,
@@ -76,7 +76,7 @@ pub enum Order {
         /// The notice to send.
         news: AllocationNotice,
     },
-    /// Run `MailProg`; confirmed with `Command::MailSent`.
+    /// Run `MailProg`; confirmed with `Operation::MailSent`.
     Mail {
         /// Job ID.
         job: JobId,
@@ -97,7 +97,7 @@ pub enum Order {
         /// ID of the [`crate::TriggerRun`].
         run: u32,
     },
-    /// Run a power saving or reboot program; confirmed with `Command::PowerTold`.
+    /// Run a power saving or reboot program; confirmed with `Operation::PowerProgramRan`.
     Power {
         /// The program.
         program: PowerProgram,
@@ -106,7 +106,7 @@ pub enum Order {
         /// The affected nodes.
         nodes: Vec<NodeName>,
     },
-    /// Run `PrologSlurmctld` or `EpilogSlurmctld`; confirmed with `Command::ProgramRan`.
+    /// Run `PrologSlurmctld` or `EpilogSlurmctld`; confirmed with `Operation::ProgramRan`.
     Program {
         /// Job ID.
         job: JobId,
@@ -129,7 +129,7 @@ pub enum Order {
         signal: u16,
         /// Slurm's `KILL_*` flags.
         flags: u16,
-        /// To be confirmed with `Command::StepSignalDelivered`.
+        /// To be confirmed with `Operation::StepSignalDelivered`.
         sequence: u32,
     },
     /// Suspend or resume an attempt on a node.
@@ -142,7 +142,7 @@ pub enum Order {
         node: NodeName,
         /// Resume instead of suspend.
         resume: bool,
-        /// To be confirmed with `Command::SuspensionTold`. Nodes apply only an attempt's highest
+        /// To be confirmed with `Operation::SuspendConfirmed`. Nodes apply only an attempt's highest
         /// sequence number.
         sequence: u32,
     },

@@ -6,7 +6,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::{Cluster, Command, Errno, Refusal, Reply};
+use crate::{Cluster, Errno, Refusal, Reply};
 
 /// How long a key is kept after its submission.
 const AGE_MAX: Span = Span::secs(7 * 86_400);
@@ -104,9 +104,10 @@ impl Cluster {
     pub(crate) fn submit_once(
         &mut self,
         cx: &mut Context<'_>,
-        key: &SubmitKey,
-        command: &Command,
+        key: Option<&SubmitKey>,
+        submit: impl FnOnce(&mut Self, &mut Context<'_>) -> Outcome,
     ) -> Outcome {
+        let Some(key) = key else { return submit(self, cx) };
         self.submit_keys.expire(cx.at);
         if let Some(reply) = self.repeated_submission(key, cx.at) {
             return Ok(reply);
@@ -119,7 +120,7 @@ impl Cluster {
             );
             return Err(Refusal::new(Errno::AccountingPolicy, text));
         }
-        let reply = self.dispatch(cx, command)?;
+        let reply = submit(self, cx)?;
         if let Reply::Submitted { job: id, .. } = reply {
             self.submit_keys.insert(key.name, Entry { id, at: cx.at, job: key.job });
         }
@@ -131,12 +132,12 @@ impl Cluster {
 mod tests {
     use super::*;
     use crate::test_support::{ALICE, Fixture, spec};
-    use crate::{Addition, JobSpec, Packing};
+    use crate::{Command, JobSpec, Operation, Packing};
 
     fn command(at: Time, (uid, key, job): (u32, u8, u8), spec: JobSpec) -> Command {
         let key = SubmitKey::new(uid, [key; 16], [job; 8], [0; 8]);
-        let submit = Command::Submit { at, key: None, by: ALICE, spec: Box::new(spec) };
-        submit.with(Addition::SubmitKey(key))
+        let (spec, submit_key) = (Box::new(spec), Some(key));
+        Operation::Submit { key: None, by: ALICE, spec, clusters: None, submit_key }.at(at)
     }
 
     fn submit(fixture: &mut Fixture, key: (u32, u8, u8)) -> Result<u32, Errno> {
@@ -153,9 +154,9 @@ mod tests {
         assert_eq!(submit(&mut fixture, (1, 1, 1)), Ok(1));
         assert_eq!(submit(&mut fixture, (2, 1, 1)), Ok(2));
         let (at, job) = (fixture.now, JobId(1));
-        fixture.apply(&Command::Kill { at, job, by: ALICE, signal: 9, flags: 0 });
+        fixture.apply(&Operation::Kill { job, by: ALICE, signal: 9, flags: 0 }.at(at));
         fixture.now = at + Span::secs(7 * 86_400 - 1);
-        fixture.apply(&Command::Purge { at: fixture.now });
+        fixture.apply(&Operation::Purge.at(fixture.now));
         fixture.cluster = Cluster::restore(&fixture.cluster.snapshot()).unwrap();
         assert!(fixture.cluster.job(job).is_none());
         assert_eq!(submit(&mut fixture, (1, 1, 1)), Ok(1));

@@ -10,13 +10,13 @@ use crate::test_support::{
     names_job, spec,
 };
 use crate::{
-    Actor, AllocClient, AllocationNotice, Applied, BatchEnd, BurstAct, CLUSTER_VERSION_OLDEST,
+    Actor, AllocClient, AllocationNotice, Applied, BatchEnd, BurstAct, CLUSTER_VERSION_FIRST,
     CLUSTER_VERSION_SHAPES, Chosen, Cluster, ClusterAct, Command, DownCause, Event, FORMAT_VERSION,
     GresGrant, Job, JobChanges, JobFlags, JobProgram, JobSpec, Limit, Mail, Memory,
-    NodeAllocationState, NodeChanges, NodeFacts, NodeName, NodeStateChange, Order, OverSubscribe,
-    PartitionName, Placement, PowerStep, PreemptMode, PreemptType, Preemption, PriorityChange,
-    ProgramRules, Reason, Reply, Requests, RequeueFlags, ReturnToService, Size, Start, StepSpec,
-    Trigger, TriggerAct, Warning, Watched,
+    NodeAllocationState, NodeChanges, NodeFacts, NodeName, NodeStateChange, Operation, Order,
+    OverSubscribe, PartitionName, Placement, PowerStep, PreemptMode, PreemptType, Preemption,
+    PriorityChange, ProgramRules, Reason, Reply, Requests, RequeueFlags, ReturnToService, Size,
+    Start, StepSpec, Trigger, TriggerAct, Warning, Watched,
 };
 
 const NODES: u32 = 3;
@@ -38,7 +38,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// The version at which a sequence begins. It may upgrade to the newest.
 fn version() -> impl Strategy<Value = u8> {
-    let earlier = CLUSTER_VERSION_OLDEST..FORMAT_VERSION;
+    let earlier = CLUSTER_VERSION_FIRST..FORMAT_VERSION;
     prop_oneof![4 => Just(FORMAT_VERSION), 1 => Just(SHAPE_VERSIONS[0]), 1 => earlier]
 }
 
@@ -129,7 +129,7 @@ impl Step {
         let start = self.start(cluster);
         let reasons = vec![(start.job, Reason::Resources)];
         if self.kind < 7 || cluster.version() < CLUSTER_VERSION_SHAPES {
-            return Command::Schedule { at, starts: vec![start], reasons };
+            return Operation::schedule(vec![start], reasons).at(at);
         }
         let core = |nth: u32| ((u32::from(self.job) + nth) % NODE_CPUS) as usize;
         let chosen = |part: &Placement| Chosen {
@@ -137,7 +137,7 @@ impl Step {
             gres: Vec::new(),
         };
         let selected = vec![start.placements.iter().map(chosen).collect()];
-        Command::ScheduleSelected { at, starts: vec![start], selected, reasons }
+        Operation::Schedule { starts: vec![start], selected, reasons, submission: None }.at(at)
     }
 
     /// Generic resources of a placement: mostly none, sometimes of both types, sometimes too many.
@@ -164,13 +164,13 @@ impl Step {
             0..=3 => {
                 let key = self.x.is_multiple_of(4).then_some(RequestKey([self.job; 16]));
                 let spec = Box::new(self.submission());
-                Command::Submit { at, key, by: self.by(), spec }
+                Operation::submit(key, self.by(), spec).at(at)
             }
             4..=8 => self.schedule_command(at, &fixture.cluster),
-            9..=10 => Command::LaunchConfirmed { at, job, attempt, node },
+            9..=10 => Operation::LaunchConfirmed { job, attempt, node }.at(at),
             11 => {
                 let errno = [4022, 4008, 4010][self.x as usize % 3];
-                Command::LaunchFailed { at, job, attempt, node, errno }
+                Operation::LaunchFailed { job, attempt, node, errno }.at(at)
             }
             12..=13 => {
                 let end = BatchEnd {
@@ -182,44 +182,47 @@ impl Step {
                     out_of_memory: self.x == 77,
                     node_restarted: self.x % 8 == 3,
                 };
-                Command::BatchComplete { at, end }
+                Operation::batch_complete(end).at(at)
             }
             14..=17 => {
                 let rc = u32::from(self.x == 9);
-                Command::EpilogComplete { at, job, attempt, node, rc }
+                Operation::EpilogComplete { job, attempt, node, rc }.at(at)
             }
             18 => {
                 let signal = if self.x < 200 { 9 } else { 10 };
-                Command::Kill { at, job, by: self.by(), signal, flags: 0 }
+                Operation::Kill { job, by: self.by(), signal, flags: 0 }.at(at)
             }
             19 => {
                 let hold = self.x.is_multiple_of(3);
                 let flags = RequeueFlags { hold, ..RequeueFlags::default() };
-                Command::Requeue { at, job, by: self.by(), flags }
+                Operation::Requeue { job, by: self.by(), flags }.at(at)
             }
             20 => self.node_command(at, node, &fixture.cluster),
-            21 => Command::NodeDown { at, node, cause: DownCause::Silence },
+            21 => Operation::NodeDown { node, cause: DownCause::Silence }.at(at),
             22 => self.operator_command(at, node),
             23 => self.update_command(at, job),
             24 => self.configuration(at),
             26..=33 => self.step_command(at, job, attempt),
             38..=45 => self.power_command(at, node, fixture),
-            50 => Command::OfCluster { at, act: ClusterAct::Finalize(FORMAT_VERSION) },
+            50 => Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(at),
             46..=49 => self.preemption_command(at, (job, attempt), fixture),
-            37 => Command::Top { at, by: self.by(), jobs: vec![job, JobId(7)] },
-            34 | 35 => Command::Suspend { at, job, by: ROOT, resume: self.kind == 35 },
+            37 => Operation::Top { by: self.by(), jobs: vec![job, JobId(7)] }.at(at),
+            34 | 35 => Operation::Suspend { job, by: ROOT, resume: self.kind == 35 }.at(at),
             36 => {
                 let last = fixture.cluster.job(job).and_then(|job| job.suspension.as_ref());
                 let sequence = last.map_or(1, |last| last.sequence) - u32::from(self.x > 200);
-                Command::SuspensionTold { at, job, attempt, node, sequence }
+                Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at)
             }
             _ => match self.x % 7 {
                 5 | 6 => self.trigger_command(at, job, node, &fixture.cluster),
-                0 => Command::Purge { at },
-                1 => Command::TimeLimitReached { at, job, attempt },
-                4 => Command::Warn { at, job, attempt },
-                2 => Command::SignalDelivered { job, attempt, sequence: u32::from(self.node % 2) },
-                _ => Command::NodeNotResponding { at, node },
+                0 => Operation::Purge.at(at),
+                1 => Operation::TimeLimitReached { job, attempt }.at(at),
+                4 => Operation::Warn { job, attempt }.at(at),
+                2 => {
+                    Operation::SignalDelivered { job, attempt, sequence: u32::from(self.node % 2) }
+                        .at(Time(0))
+                }
+                _ => Operation::NodeNotResponding { node }.at(at),
             },
         }
     }
@@ -234,11 +237,12 @@ impl Step {
                 let waiting = fixture.cluster.pending().nth(usize::from(self.node % 3));
                 let (job, attempt) = waiting.map_or(one, |job| (job.id, job.attempt));
                 let partition = if self.x > 128 { "main" } else { "short" };
-                Command::Preempt { at, job, attempt, partition: partition.into(), victims: odd }
+                Operation::Preempt { job, attempt, partition: partition.into(), victims: odd }
+                    .at(at)
             }
-            47 => Command::TakeTurns { at, stop: odd, go: even },
-            48 => Command::TakeTurns { at, stop: vec![one], go: Vec::new() },
-            _ => Command::TakeTurns { at, stop: Vec::new(), go: vec![one] },
+            47 => Operation::RotateTimeSlices { stop: odd, go: even }.at(at),
+            48 => Operation::RotateTimeSlices { stop: vec![one], go: Vec::new() }.at(at),
+            _ => Operation::RotateTimeSlices { stop: Vec::new(), go: vec![one] }.at(at),
         }
     }
 
@@ -247,18 +251,18 @@ impl Step {
         let due = fixture.cluster.power_due(at);
         let reported = fixture.cluster.power_orders();
         match (self.kind, due.into_iter().next(), reported.into_iter().next()) {
-            (38..=41, Some((step, nodes)), _) => Command::Power { at, step, nodes },
+            (38..=41, Some((step, nodes)), _) => Operation::Power { step, nodes }.at(at),
             (42, _, Some(Order::Power { program, since, nodes })) => {
-                Command::PowerTold { at, program, since, nodes }
+                Operation::PowerProgramRan { program, since, nodes }.at(at)
             }
             (43, ..) => {
                 let next_state = [None, Some(1), Some(1 << 8)][usize::from(self.x % 3)];
                 let asap = self.x > 128;
-                Command::Reboot { at, node, by: ROOT, asap, next_state, reason: None }
+                Operation::Reboot { node, by: ROOT, asap, next_state, reason: None }.at(at)
             }
             (44, ..) => {
                 let steps = [PowerStep::Suspend, PowerStep::Resume, PowerStep::Late];
-                Command::Power { at, step: steps[usize::from(self.x % 3)], nodes: vec![node] }
+                Operation::Power { step: steps[usize::from(self.x % 3)], nodes: vec![node] }.at(at)
             }
             _ => {
                 let states = [
@@ -270,7 +274,7 @@ impl Step {
                 ];
                 let state = Some(states[usize::from(self.x) % states.len()]);
                 let changes = NodeChanges { state, ..NodeChanges::default() };
-                Command::UpdateNode { at, node, by: ROOT, changes: Box::new(changes) }
+                Operation::UpdateNode { node, by: ROOT, changes: Box::new(changes) }.at(at)
             }
         }
     }
@@ -287,7 +291,8 @@ impl Step {
                     message_port: u16::from(self.x % 3),
                     release: 0x2d00,
                 });
-                Command::Allocate { at, key: None, by: self.by(), spec, client }
+                Operation::Allocate { key: None, by: self.by(), spec, client, clusters: None }
+                    .at(at)
             }
             27..=29 => {
                 let tasks = u32::from(self.x % 5);
@@ -309,26 +314,35 @@ impl Step {
                 });
                 // Steps of both kinds share a job across the finalization of version 20.
                 match self.x % 7 {
-                    0..=2 => Command::CreateStep { at, job, key, spec },
-                    _ => Command::PlaceStep { at, job, key, spec, options },
+                    0..=2 => {
+                        Operation::PlaceStep { job, key, spec, options: None, launch: None }.at(at)
+                    }
+                    _ => Operation::PlaceStep {
+                        job,
+                        key,
+                        spec,
+                        options: Some(options),
+                        launch: None,
+                    }
+                    .at(at),
                 }
             }
             30 => {
                 let (first, last) = (u32::from(self.x % 2), u32::from(self.x % 3));
-                let status = u32::from(self.x);
-                Command::StepPartEnded { at, job, attempt, step, range: (first, last), status }
+                let (range, status) = ((first, last), u32::from(self.x));
+                Operation::StepPartEnded { job, attempt, step, range, status, usage: None }.at(at)
             }
             31 => match self.x % 3 {
-                0 => Command::SignalStep { at, job, step, signal: 9, flags: 0 },
-                1 => Command::StepSignalDelivered { job, attempt, step, sequence: 0 },
-                _ => Command::StepTimeLimitReached { at, job, attempt, step },
+                0 => Operation::SignalStep { job, step, signal: 9, flags: 0, killer: None }.at(at),
+                1 => Operation::StepSignalDelivered { job, attempt, step, sequence: 0 }.at(Time(0)),
+                _ => Operation::StepTimeLimitReached { job, attempt, step }.at(at),
             },
             32 => {
                 let news =
                     if self.x > 100 { AllocationNotice::Allocated } else { AllocationNotice::Over };
-                Command::NewsTold { at, job, attempt, news }
+                Operation::NoticeDelivered { job, attempt, news }.at(at)
             }
-            _ => Command::AllocationOver { at, job, by: self.by(), status: u32::from(self.x) },
+            _ => Operation::AllocationOver { job, by: self.by(), status: u32::from(self.x) }.at(at),
         }
     }
 
@@ -341,7 +355,7 @@ impl Step {
                 environment: Vec::new(),
             };
             let act = if self.x % 7 == 6 { BurstAct::Begin } else { done };
-            return Command::OfBurst { at, job, act: Box::new(act) };
+            return Operation::OfBurst { job, act: Box::new(act) }.at(at);
         }
         if self.job % 5 == 1 {
             let attempt = self.job(cluster).1;
@@ -351,10 +365,10 @@ impl Step {
             };
             if self.x.is_multiple_of(2) {
                 let errno = if self.x.is_multiple_of(6) { 4022 } else { 0 };
-                return Command::NodePrepared { at, job, attempt, node, errno };
+                return Operation::NodePrepared { job, attempt, node, errno }.at(at);
             }
             let failed = self.x.is_multiple_of(5);
-            return Command::ProgramRan { at, job, attempt, program, failed };
+            return Operation::ProgramRan { job, attempt, program, failed }.at(at);
         }
         if self.x % 7 == 6 {
             let silent = (1..4).filter(|id| self.job >> id & 1 == 1).collect();
@@ -363,7 +377,7 @@ impl Step {
                 1 => TriggerAct::Leads(u32::from(self.node % 3)),
                 _ => TriggerAct::Judge,
             };
-            return Command::OfTriggers { at, act: Box::new(act) };
+            return Operation::OfTriggers { act: Box::new(act) }.at(at);
         }
         let of = match self.node % 4 {
             0 => Watched::Job(job),
@@ -379,8 +393,9 @@ impl Step {
             uid: 0,
             gid: 0,
             program: String::from("/bin/true"),
+            is_by_sluid: false,
         };
-        Command::OfTriggers { at, act: Box::new(TriggerAct::Set(trigger)) }
+        Operation::OfTriggers { act: Box::new(TriggerAct::Set(trigger)) }.at(at)
     }
 
     fn node_command(self, at: Time, node: NodeName, cluster: &Cluster) -> Command {
@@ -391,7 +406,7 @@ impl Step {
         let boot = reported.or(Some(Time::from_secs(1_000 + i64::from(self.x / 64) * 1_000)));
         let gres = (!self.x.is_multiple_of(3)).then(|| String::from("gpu:a:3(IDX),gpu:b:1"));
         let facts = NodeFacts { boot, daemon_start: boot, gres, ..facts() };
-        Command::NodeRegistered { at, node, facts: Box::new(facts), running }
+        Operation::NodeRegistered { node, facts: Box::new(facts), running, features: None }.at(at)
     }
 
     fn operator_command(self, at: Time, node: NodeName) -> Command {
@@ -407,7 +422,7 @@ impl Step {
         ];
         let state = Some(states[self.x as usize % states.len()]);
         let changes = NodeChanges { state, ..NodeChanges::default() };
-        Command::UpdateNode { at, node, by: ROOT, changes: Box::new(changes) }
+        Operation::UpdateNode { node, by: ROOT, changes: Box::new(changes) }.at(at)
     }
 
     fn update_command(self, at: Time, job: JobId) -> Command {
@@ -418,7 +433,7 @@ impl Step {
         };
         let time_limit = (self.node > 200).then_some(Limit::Max(u32::from(self.x)));
         let changes = JobChanges { priority, time_limit, ..JobChanges::default() };
-        Command::Update { at, job, by: self.by(), changes: Box::new(changes) }
+        Operation::update(job, self.by(), Box::new(changes)).at(at)
     }
 
     fn configuration(self, at: Time) -> Command {
@@ -439,6 +454,7 @@ impl Step {
             prolog: self.x.is_multiple_of(3),
             epilog: self.node.is_multiple_of(2),
             node_flags: u16::from(self.x & 0x7f),
+            ..Default::default()
         };
         config.settings.return_to_service = match self.node % 3 {
             0 => ReturnToService::ByHand,
@@ -458,7 +474,7 @@ impl Step {
                 partition.over_subscribe = OverSubscribe::Force(u16::from(self.node % 3) + 1);
             }
         }
-        Command::Configure { at, config: Box::new(config) }
+        Operation::configure(Box::new(config)).at(at)
     }
 }
 
@@ -487,7 +503,7 @@ impl Oracle {
     }
 
     fn learn(&mut self, command: &Command, before: &Cluster, after: &Cluster) {
-        if let Command::EpilogComplete { job, attempt, node, .. } = command {
+        if let Operation::EpilogComplete { job, attempt, node, .. } = &command.operation {
             self.confirmed.insert((*job, *attempt, node.clone()));
         }
         // A CONFIGURING job was never launched.
@@ -539,7 +555,7 @@ fn check_devices(cluster: &Cluster) {
 }
 
 fn check_licenses(before: &Cluster, after: &Cluster, command: &Command) {
-    if matches!(command, Command::Configure { .. }) {
+    if matches!(&command.operation, Operation::Configure { .. }) {
         return;
     }
     for (was, is) in before.licenses().zip(after.licenses()) {
@@ -550,7 +566,7 @@ fn check_licenses(before: &Cluster, after: &Cluster, command: &Command) {
 /// Checks that a terminal state changes only through a requeue.
 fn check_terminal(before: Option<&Job>, after: &Job, command: &Command) {
     let Some(before) = before.filter(|before| before.base.is_terminal()) else { return };
-    if matches!(command, Command::Requeue { .. }) {
+    if matches!(&command.operation, Operation::Requeue { .. }) {
         return;
     }
     assert_eq!((before.base, before.end), (after.base, after.end), "an end was changed");
@@ -638,7 +654,7 @@ proptest! {
         for (at, step) in steps.iter().enumerate() {
             if at % 40 == 0 {
                 // More jobs than one leaf of the tree holds.
-                let submit = Command::Submit { at: fixture.now, key: None, by: ALICE, spec: spec().into() };
+                let submit = Operation::submit(None, ALICE, spec().into()).at(fixture.now);
                 (0..20).for_each(|_| _ = fixture.cluster.apply(&submit));
                 versions.push((fixture.cluster.clone(), fixture.cluster.snapshot()));
             }
@@ -698,39 +714,43 @@ fn drain(fixture: &mut Fixture) {
         for order in orders {
             let command = match order {
                 Order::Launch { job, attempt, node } => {
-                    Command::LaunchConfirmed { at, job, attempt, node }
+                    Operation::LaunchConfirmed { job, attempt, node }.at(at)
                 }
                 Order::Terminate { job, attempt, node, .. }
                 | Order::EndOrphan { job, attempt, node } => {
-                    Command::EpilogComplete { at, job, attempt, node, rc: 0 }
+                    Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at)
                 }
                 Order::Signal { job, attempt, sequence, .. } => {
-                    Command::SignalDelivered { job, attempt, sequence }
+                    Operation::SignalDelivered { job, attempt, sequence }.at(Time(0))
                 }
-                Order::Tell { job, attempt, news } => Command::NewsTold { at, job, attempt, news },
+                Order::Tell { job, attempt, news } => {
+                    Operation::NoticeDelivered { job, attempt, news }.at(at)
+                }
                 Order::SignalStep { job, attempt, step, sequence, .. } => {
-                    Command::StepSignalDelivered { job, attempt, step, sequence }
+                    Operation::StepSignalDelivered { job, attempt, step, sequence }.at(Time(0))
                 }
                 Order::Burst { job, turn } => {
                     let (error, environment) = (None, Vec::new());
                     let act = Box::new(BurstAct::Done { turn, error, environment });
-                    Command::OfBurst { at, job, act }
+                    Operation::OfBurst { job, act }.at(at)
                 }
                 Order::Program { job, attempt, program } => {
-                    Command::ProgramRan { at, job, attempt, program, failed: false }
+                    Operation::ProgramRan { job, attempt, program, failed: false }.at(at)
                 }
                 Order::Prepare { job, attempt, node } => {
-                    Command::NodePrepared { at, job, attempt, node, errno: 0 }
+                    Operation::NodePrepared { job, attempt, node, errno: 0 }.at(at)
                 }
                 Order::Trigger { run } => {
-                    Command::OfTriggers { at, act: Box::new(TriggerAct::Ran(run)) }
+                    Operation::OfTriggers { act: Box::new(TriggerAct::Ran(run)) }.at(at)
                 }
-                Order::Mail { job, kind, written } => Command::MailSent { at, job, kind, written },
+                Order::Mail { job, kind, written } => {
+                    Operation::MailSent { job, kind, written }.at(at)
+                }
                 Order::Power { program, since, nodes } => {
-                    Command::PowerTold { at, program, since, nodes }
+                    Operation::PowerProgramRan { program, since, nodes }.at(at)
                 }
                 Order::Suspend { job, attempt, node, sequence, .. } => {
-                    Command::SuspensionTold { at, job, attempt, node, sequence }
+                    Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at)
                 }
             };
             fixture.apply(&command);

@@ -1,17 +1,18 @@
 //! The cluster version: the format that all replicas write, and the rules that they apply.
 //!
-//! A binary behaves as any version from [`CLUSTER_VERSION_OLDEST`] to [`FORMAT_VERSION`], so
-//! replicas of different releases stay equal until [`ClusterAct::Finalize`] raises it. To change a
-//! stored type or a rule of `apply`, see docs/development/versions.md.
+//! A binary serves at any version from [`CLUSTER_VERSION_OLDEST`] to [`FORMAT_VERSION`], so
+//! replicas of different releases stay equal until [`ClusterAct::Finalize`] raises it. It replays the
+//! logs of all earlier versions. To change a stored type or a rule of `apply`, see
+//! docs/development/versions.md.
 //!
 //! ```
-//! use flurm_model::{Cluster, ClusterAct, Command, FORMAT_VERSION};
+//! use flurm_model::{Cluster, ClusterAct, FORMAT_VERSION, Operation};
 //!
-//! // An earlier version has its own format, and applies the rules of `compat_rules`.
+//! // An earlier version has its own format, and applies the rules of `legacy::rules`.
 //! let mut cluster = Cluster::default();
 //! assert!(cluster.require_version(FORMAT_VERSION, "a new option").is_err());
 //! let (at, act) = (flurm_base::Time(0), ClusterAct::Finalize(FORMAT_VERSION));
-//! cluster.apply(&Command::OfCluster { at, act });
+//! cluster.apply(&Operation::OfCluster { act }.at(at));
 //! assert!(cluster.require_version(FORMAT_VERSION, "a new option").is_ok());
 //! ```
 
@@ -20,30 +21,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::{Context, Outcome};
 use crate::codec::{self, KIND_COMMAND};
-use crate::{Cluster, Command, Errno, FORMAT_VERSION, NewEpoch, Refusal, Reply};
+use crate::legacy::versions::*;
+use crate::{Cluster, Command, Errno, FORMAT_VERSION, NewEpoch, Operation, Refusal, Reply};
 
-/// The oldest version that this release can write. State of an earlier format has this version.
-pub const CLUSTER_VERSION_OLDEST: u8 = 17;
-/// The version that adds the configuration history and the site factor script.
-pub const CLUSTER_VERSION_POLICY: u8 = 18;
-/// The version from which jobs and steps get their resources by the rules of [`crate::shape`].
-pub const CLUSTER_VERSION_SHAPES: u8 = 20;
-/// The version from which every request takes effect once, and replicas survive a panic in `apply`.
-pub const CLUSTER_VERSION_FAULTS: u8 = 21;
-/// The version from which limits, job control and accounting follow Slurm 26.05.
-pub const CLUSTER_VERSION_LIMITS: u8 = 22;
-/// The version from which scripts and environments are [packed](Cluster::pack).
-pub const CLUSTER_VERSION_PACKING: u8 = 23;
-/// The version from which `apply` heeds the [extensions](crate::Extension) of the settings, and
-/// ranks follow the topology.
-pub const CLUSTER_VERSION_FABRIC: u8 = 24;
-/// The version from which expedited jobs have leases, and keep their healthy nodes for a restart.
-pub const CLUSTER_VERSION_LEASES: u8 = 25;
-/// The version from which the state has the [run times](Cluster::predicted_run_time) of recent jobs.
-pub const CLUSTER_VERSION_RUN_TIMES: u8 = 26;
-/// The version from which the state has [additions](crate::Addition) and the details of jobs, and
-/// tells whether it [predates](Cluster::predates_limits) version 22.
-pub const CLUSTER_VERSION_DETAILS: u8 = 27;
+/// The oldest version at which a controller serves. It raises an earlier one to this at its start.
+pub const CLUSTER_VERSION_OLDEST: u8 = 27;
+/// The version from which limits have the corrections of Slurm 26.05.6 to 26.11, and access ends with
+/// its grant.
+pub const CLUSTER_VERSION_ACCESS: u8 = 28;
 
 /// A change of the cluster as a whole. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,37 +49,39 @@ pub enum ClusterAct {
         /// The index of the preceding entry. At any other place in the log, this has no effect.
         last: u64,
     },
-    /// The part of [`Command::Purge`] that concerns no job.
+    /// The part of [`Operation::Purge`] that concerns no job.
     PurgeExpired,
-    /// The part of [`Command::Purge`] that concerns one job.
+    /// The part of [`Operation::Purge`] that concerns one job.
     PurgeJob(JobId),
-    /// The part of [`Command::EvaluateDependencies`] that concerns one job.
+    /// The part of [`Operation::EvaluateDependencies`] that concerns one job.
     EvaluateJob(JobId),
     /// Recomputes priorities under `PriorityFlags=INCR_ONLY`, and stores those that rose.
     RaisePriorities(Vec<JobId>),
     /// Stores the scheduler's estimates for pending jobs.
     StoreEvaluations(Vec<crate::Evaluation>),
-    /// Replaces an extension of the settings until `scontrol reconfigure`.
+    /// Replaces a setting until `scontrol reconfigure`.
     Override {
         /// Its kind.
-        kind: crate::Extension,
-        /// The partition's name; empty for a cluster-wide extension.
+        kind: crate::Overridable,
+        /// The partition's name; empty for a cluster-wide setting.
         subject: String,
         /// `None` removes it.
         value: Option<String>,
     },
     /// `scontrol update SuspendExcNodes`, `SuspendExcParts` or `SuspendExcStates`.
-    ChangeSuspendExceptions(crate::Extension, crate::ExceptionChange),
+    ChangeSuspendExceptions(crate::Overridable, crate::ExceptionChange),
     /// A node's lease has run out, which fails the attempt.
     LeaseLost(crate::LeaseHolder),
     /// A node's lease is revoked and over, so the attempt has no process there.
     LeaseFenced(crate::LeaseHolder),
+    /// Changes a user's access.
+    Access(crate::AccessChange),
 }
 
 impl ClusterAct {
     pub(crate) fn version_needed(&self) -> u8 {
         match self {
-            Self::Checkpoint | Self::Finalize(_) | Self::BeginEpoch(_) => CLUSTER_VERSION_OLDEST,
+            Self::Checkpoint | Self::Finalize(_) | Self::BeginEpoch(_) => CLUSTER_VERSION_FIRST,
             Self::Confirm
             | Self::Discard { .. }
             | Self::PurgeExpired
@@ -103,6 +90,7 @@ impl ClusterAct {
             Self::RaisePriorities(_) | Self::StoreEvaluations(_) => CLUSTER_VERSION_LIMITS,
             Self::Override { .. } | Self::ChangeSuspendExceptions(..) => CLUSTER_VERSION_FABRIC,
             Self::LeaseLost(_) | Self::LeaseFenced(_) => CLUSTER_VERSION_LEASES,
+            Self::Access(_) => CLUSTER_VERSION_ACCESS,
         }
     }
 }
@@ -110,7 +98,7 @@ impl ClusterAct {
 impl Cluster {
     /// The cluster version.
     pub fn version(&self) -> u8 {
-        self.version.max(CLUSTER_VERSION_OLDEST)
+        self.version.max(CLUSTER_VERSION_FIRST)
     }
 
     /// Whether the cluster version is below [`CLUSTER_VERSION_LIMITS`], or was until this or a later
@@ -125,17 +113,15 @@ impl Cluster {
             ClusterAct::RaisePriorities(jobs) => self.raise_priorities(cx, jobs),
             ClusterAct::StoreEvaluations(all) => self.store_evaluations(cx, all),
             ClusterAct::Override { kind, subject, value } => {
-                return self.override_extension(cx.at, (*kind, subject), value.clone());
+                return self.override_setting(cx.at, (*kind, subject), value.clone());
             }
             ClusterAct::ChangeSuspendExceptions(kind, change) => {
                 return self.change_suspend_exceptions(cx.at, *kind, change);
             }
             ClusterAct::LeaseLost(holder) => return Ok(self.lease_lost(cx, holder)),
             ClusterAct::LeaseFenced(holder) => return Ok(self.lease_fenced(cx, holder)),
-            ClusterAct::PurgeExpired => match cx.addition {
-                Some(crate::Addition::Settings(new)) => self.replace_setting_details(cx, new),
-                _ => self.purge_expired(cx.at),
-            },
+            ClusterAct::Access(change) => self.change_access(cx, change),
+            ClusterAct::PurgeExpired => self.purge_expired(cx.at),
             ClusterAct::PurgeJob(id) => return Ok(self.purge_job(cx, *id)),
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(cx, *id)),
             ClusterAct::Finalize(version) if *version <= self.version() => return Ok(Reply::Stale),
@@ -175,16 +161,7 @@ impl Cluster {
 impl Command {
     /// The least cluster version at which this command may be proposed.
     pub fn version_needed(&self) -> u8 {
-        // Not recursive: Rust 1.95 can miscompile `f(inner).max(N)` in tail position, and then
-        // assumes that every result of `f` is at least N.
-        let (mut command, mut version) = (self, self.since());
-        while let Self::Once { command: Some(inner), .. } | Self::Packed { command: inner, .. } =
-            command
-        {
-            command = inner;
-            version = version.max(command.since());
-        }
-        version
+        crate::legacy::format::first_version(self)
     }
 
     /// Serializes the command for the log of `cluster`, without the fields of later versions.
@@ -196,8 +173,8 @@ impl Command {
             return Ok(self.encode());
         }
         cluster.require_version(self.version_needed(), "this request")?;
-        let version = match self {
-            Self::OfCluster { act: ClusterAct::Finalize(version), .. } => *version,
+        let version = match self.operation {
+            Operation::OfCluster { act: ClusterAct::Finalize(version) } => version,
             _ => cluster.version(),
         };
         Ok(codec::encode_as(KIND_COMMAND, version, self))
@@ -214,16 +191,18 @@ mod tests {
 
     fn finalize(fixture: &mut Fixture, version: u8) -> Reply {
         fixture
-            .apply(&Command::OfCluster { at: fixture.now, act: ClusterAct::Finalize(version) })
+            .apply(&Operation::OfCluster { act: ClusterAct::Finalize(version) }.at(fixture.now))
             .reply
     }
 
     #[test]
     fn new_formats_and_commands_wait_for_finalize() {
-        let mut fixture = Fixture::at(CLUSTER_VERSION_OLDEST, 1);
+        let mut fixture = Fixture::at(CLUSTER_VERSION_FIRST, 1);
         let at = fixture.now;
-        let (old, new) =
-            (Command::Purge { at }, Command::OfSiteFactor { at, act: SiteFactorAct::Script(None) });
+        let (old, new) = (
+            Operation::Purge.at(at),
+            Operation::OfSiteFactor { act: SiteFactorAct::Script(None) }.at(at),
+        );
         let formats = |cluster: &Cluster| {
             let of = |command: &Command| command.encode_for(cluster).ok().map(|bytes| bytes[1]);
             (cluster.snapshot()[HEADER_BYTES - 1], of(&old), of(&new))
@@ -235,29 +214,29 @@ mod tests {
     }
 
     #[test]
-    fn a_wrapped_command_needs_the_later_of_both_versions() {
+    fn a_command_with_a_receipt_needs_the_later_of_both_versions() {
         let at = Fixture::new(1).now;
         let once = |inner| RequestId::new(0, RequestKey([0; 16])).opening(at, Vec::new(), inner);
-        let old = Command::Purge { at };
-        let new = Command::OfCluster { at, act: ClusterAct::RaisePriorities(Vec::new()) };
+        let old = Operation::Purge.at(at);
+        let new = Operation::OfCluster { act: ClusterAct::RaisePriorities(Vec::new()) }.at(at);
         assert_eq!(old.version_needed(), 17);
         assert_eq!(once(None).version_needed(), 21);
         assert_eq!(once(Some(old)).version_needed(), 21);
-        assert_eq!(once(Some(once(Some(new)))).version_needed(), 22);
+        assert_eq!(once(Some(new)).version_needed(), 22);
     }
 
     #[test]
     fn the_version_never_falls_and_never_exceeds_the_binary() {
-        let mut fixture = Fixture::at(CLUSTER_VERSION_OLDEST, 1);
+        let mut fixture = Fixture::at(CLUSTER_VERSION_FIRST, 1);
         assert!(matches!(finalize(&mut fixture, FORMAT_VERSION + 1), Reply::Refused(_)));
         assert_eq!(finalize(&mut fixture, FORMAT_VERSION), Reply::Done);
-        assert_eq!(finalize(&mut fixture, CLUSTER_VERSION_OLDEST), Reply::Stale);
+        assert_eq!(finalize(&mut fixture, CLUSTER_VERSION_FIRST), Reply::Stale);
         assert_eq!(fixture.cluster.version(), FORMAT_VERSION);
     }
 
     #[test]
     fn state_before_finalize_survives_its_own_format() {
-        let mut fixture = Fixture::at(CLUSTER_VERSION_OLDEST, 1);
+        let mut fixture = Fixture::at(CLUSTER_VERSION_FIRST, 1);
         fixture.configure(config(2));
         fixture.runs("n1");
         assert!(Cluster::restore(&fixture.cluster.snapshot()).unwrap() == fixture.cluster);

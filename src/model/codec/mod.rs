@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// The newest format, and so the highest cluster version, of this release.
-pub const FORMAT_VERSION: u8 = 27;
+pub const FORMAT_VERSION: u8 = 28;
 /// The oldest version that is still read.
 const FORMAT_OLDEST: u8 = 1;
 
@@ -86,5 +86,5 @@ pub(crate) fn version_of(kind: u8, bytes: &[u8]) -> Result<u8, CodecError> {
 
 /// Decodes a value that was written in format `version`.
 pub(crate) fn decode_value<T: DeserializeOwned>(version: u8, body: &[u8]) -> Result<T, CodecError> {
-    codec::decode_version(version, body).map_err(CodecError::Content)
+    codec::decode_version(version, body).map_err(|error| CodecError::Content(error.to_string()))
 }

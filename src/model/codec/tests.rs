@@ -10,14 +10,14 @@ use flurm_base::{AttemptId, JobId, RequestKey, Time, hex};
 
 use crate::test_support::{ALICE, Fixture, ROOT, facts, golden_config, name, spec};
 use crate::{
-    AllocClient, AllocationNotice, ArrayRequest, BatchEnd, CLUSTER_VERSION_OLDEST, Cluster,
+    AllocClient, AllocationNotice, ArrayRequest, BatchEnd, CLUSTER_VERSION_FIRST, Cluster,
     ClusterAct, CodecError, Command, DownCause, FORMAT_VERSION, JobChanges, JobSpec, Limit,
-    NodeChanges, NodeStateChange, PartitionName, Placement, PowerProgram, PowerStep,
+    NodeChanges, NodeStateChange, Operation, PartitionName, Placement, PowerProgram, PowerStep,
     PriorityChange, Reason, Reply, RequeueFlags, SiteFactorAct, Start, StepSpec, TaskAct, TaskSet,
 };
 
 /// Golden files, oldest first; the last is the current format.
-const GOLDEN: [&str; 27] = [
+const GOLDEN: [&str; 28] = [
     include_str!("../golden/v1.txt"),
     include_str!("../golden/v2.txt"),
     include_str!("../golden/v3.txt"),
@@ -45,6 +45,7 @@ const GOLDEN: [&str; 27] = [
     include_str!("../golden/v25.txt"),
     include_str!("../golden/v26.txt"),
     include_str!("../golden/v27.txt"),
+    include_str!("../golden/v28.txt"),
 ];
 
 fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
@@ -79,10 +80,10 @@ fn commands() -> Vec<(&'static str, Command)> {
     let partition = PartitionName::from("main");
     let start = Start { job, attempt, partition, placements: vec![part], time_limit: None };
     let reasons = vec![(JobId(8), Reason::Resources)];
-    all.push(("schedule", Command::Schedule { at, starts: vec![start], reasons }));
-    let confirmed = Command::LaunchConfirmed { at, job, attempt, node: node.clone() };
+    all.push(("schedule", Operation::schedule(vec![start], reasons).at(at)));
+    let confirmed = Operation::LaunchConfirmed { job, attempt, node: node.clone() }.at(at);
     all.push(("launch_confirmed", confirmed));
-    let failed = Command::LaunchFailed { at, job, attempt, node: node.clone(), errno: 4022 };
+    let failed = Operation::LaunchFailed { job, attempt, node: node.clone(), errno: 4022 }.at(at);
     all.push(("launch_failed", failed));
     let end = BatchEnd {
         job,
@@ -93,12 +94,15 @@ fn commands() -> Vec<(&'static str, Command)> {
         out_of_memory: false,
         node_restarted: true,
     };
-    all.push(("batch_complete", Command::BatchComplete { at, end }));
-    all.push(("epilog_complete", Command::EpilogComplete { at, job, attempt, node, rc: 1 }));
-    all.push(("signal_delivered", Command::SignalDelivered { job, attempt, sequence: 3 }));
-    all.push(("time_limit_reached", Command::TimeLimitReached { at, job, attempt }));
-    all.push(("warn", Command::Warn { at, job, attempt }));
-    all.push(("purge", Command::Purge { at }));
+    all.push(("batch_complete", Operation::batch_complete(end).at(at)));
+    all.push(("epilog_complete", Operation::EpilogComplete { job, attempt, node, rc: 1 }.at(at)));
+    all.push((
+        "signal_delivered",
+        Operation::SignalDelivered { job, attempt, sequence: 3 }.at(Time(0)),
+    ));
+    all.push(("time_limit_reached", Operation::TimeLimitReached { job, attempt }.at(at)));
+    all.push(("warn", Operation::Warn { job, attempt }.at(at)));
+    all.push(("purge", Operation::Purge.at(at)));
     all.extend(arrays(at));
     all.extend(steps(at, job, attempt));
     all.extend(suspensions(at, job, attempt));
@@ -120,54 +124,50 @@ fn suspensions(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, C
     vec![
         (
             "submit_het",
-            Command::SubmitHet {
-                at,
+            Operation::SubmitHet {
                 key: None,
                 by,
                 specs: vec![spec(), spec()],
                 client: Some(Box::new(client())),
-            },
+                submit_key: None,
+            }
+            .at(at),
         ),
-        ("mark_passed", Command::MarkPassed { at, job, attempt }),
-        ("mail_sent", Command::MailSent { at, job, kind: 1, written: at }),
+        ("mark_passed", Operation::MarkPassed { job, attempt }.at(at)),
+        ("mail_sent", Operation::MailSent { job, kind: 1, written: at }.at(at)),
         (
             "set_crontab",
-            Command::SetCrontab {
-                at,
-                by: ALICE,
-                uid: 9,
-                text: Some("a".into()),
-                specs: Vec::new(),
-            },
+            Operation::SetCrontab { by: ALICE, uid: 9, text: Some("a".into()), specs: Vec::new() }
+                .at(at),
         ),
-        ("of_burst", Command::OfBurst { at, job, act: Box::new(crate::BurstAct::Begin) }),
+        ("of_burst", Operation::OfBurst { job, act: Box::new(crate::BurstAct::Begin) }.at(at)),
         ("program_ran", {
             let program = crate::JobProgram::Epilog;
-            Command::ProgramRan { at, job, attempt, program, failed: true }
+            Operation::ProgramRan { job, attempt, program, failed: true }.at(at)
         }),
         ("node_prepared", {
             let node = crate::NodeName::from("n1");
-            Command::NodePrepared { at, job, attempt, node, errno: 4022 }
+            Operation::NodePrepared { job, attempt, node, errno: 4022 }.at(at)
         }),
-        ("judge_reservation", Command::JudgeReservation { at, name: "r".into() }),
-        ("tune", Command::Tune { at, tune: crate::Tune::DebugFlags { on: 4, off: 1 } }),
-        ("of_triggers", Command::OfTriggers { at, act: Box::new(crate::TriggerAct::Ran(3)) }),
-        ("of_het", Command::OfHet { at, by, leader: job, act: act.clone() }),
-        ("put_reservation", Command::PutReservation { at, by, create: true, reservation }),
-        ("delete_reservation", Command::DeleteReservation { at, by, name: "maint".into() }),
-        ("reservation_over", Command::ReservationOver { at, name: "maint".into() }),
+        ("judge_reservation", Operation::EvaluateReservation { name: "r".into() }.at(at)),
+        ("tune", Operation::Tune { tune: crate::Tune::DebugFlags { on: 4, off: 1 } }.at(at)),
+        ("of_triggers", Operation::OfTriggers { act: Box::new(crate::TriggerAct::Ran(3)) }.at(at)),
+        ("of_het", Operation::OfHet { by, leader: job, act: act.clone() }.at(at)),
+        ("put_reservation", Operation::PutReservation { by, create: true, reservation }.at(at)),
+        ("delete_reservation", Operation::DeleteReservation { by, name: "maint".into() }.at(at)),
+        ("reservation_over", Operation::ReservationOver { name: "maint".into() }.at(at)),
         ("preempt", {
             let (partition, victims) = (PartitionName::from("main"), vec![(JobId(8), attempt)]);
-            Command::Preempt { at, job, attempt, partition, victims }
+            Operation::Preempt { job, attempt, partition, victims }.at(at)
         }),
         ("take_turns", {
             let (stop, go) = (vec![(JobId(8), attempt)], vec![(job, attempt)]);
-            Command::TakeTurns { at, stop, go }
+            Operation::RotateTimeSlices { stop, go }.at(at)
         }),
-        ("top", Command::Top { at, by, jobs: vec![job, JobId(8)] }),
-        ("suspend", Command::Suspend { at, job, by, resume: false }),
-        ("suspension_told", Command::SuspensionTold { at, job, attempt, node, sequence }),
-        ("suspend_tasks", Command::OfTasks { at, by, array: job, tasks: None, act }),
+        ("top", Operation::Top { by, jobs: vec![job, JobId(8)] }.at(at)),
+        ("suspend", Operation::Suspend { job, by, resume: false }.at(at)),
+        ("suspension_told", Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at)),
+        ("suspend_tasks", Operation::OfTasks { by, array: job, tasks: None, act }.at(at)),
     ]
 }
 
@@ -178,30 +178,53 @@ fn arrays(at: Time) -> Vec<(&'static str, Command)> {
     let act = TaskAct::Kill { signal: 9, flags: 0 };
     let (by, array) = (ALICE, JobId(7));
     vec![
-        ("submit_array", Command::Submit { at, key: None, by, spec }),
-        ("of_tasks", Command::OfTasks { at, by, array, tasks: Some(tasks), act }),
+        ("submit_array", Operation::submit(None, by, spec).at(at)),
+        ("of_tasks", Operation::OfTasks { by, array, tasks: Some(tasks), act }.at(at)),
     ]
 }
 
 fn steps(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
     let (key, step) = (Some(RequestKey([9; 16])), 2);
     let client = Box::new(client());
-    let reported = Command::NewsTold { at, job, attempt, news: AllocationNotice::Over };
+    let reported = Operation::NoticeDelivered { job, attempt, news: AllocationNotice::Over }.at(at);
     let range = (0, 1);
     vec![
-        ("allocate", Command::Allocate { at, key, by: ALICE, spec: Box::new(spec()), client }),
-        ("allocation_over", Command::AllocationOver { at, job, by: ALICE, status: 256 }),
-        ("client_silent", Command::ClientSilent { at, job, attempt }),
+        (
+            "allocate",
+            Operation::Allocate { key, by: ALICE, spec: Box::new(spec()), client, clusters: None }
+                .at(at),
+        ),
+        ("allocation_over", Operation::AllocationOver { job, by: ALICE, status: 256 }.at(at)),
+        ("client_silent", Operation::ClientSilent { job, attempt }.at(at)),
         ("news_told", reported),
-        ("create_step", Command::CreateStep { at, job, key, spec: Box::new(step_spec()) }),
-        ("step_part_ended", Command::StepPartEnded { at, job, attempt, step, range, status: 9 }),
-        ("signal_step", Command::SignalStep { at, job, step, signal: 10, flags: 1 }),
-        ("step_signal_delivered", Command::StepSignalDelivered { job, attempt, step, sequence: 3 }),
+        (
+            "create_step",
+            Operation::PlaceStep {
+                job,
+                key,
+                spec: Box::new(step_spec()),
+                options: None,
+                launch: None,
+            }
+            .at(at),
+        ),
+        (
+            "step_part_ended",
+            Operation::StepPartEnded { job, attempt, step, range, status: 9, usage: None }.at(at),
+        ),
+        (
+            "signal_step",
+            Operation::SignalStep { job, step, signal: 10, flags: 1, killer: None }.at(at),
+        ),
+        (
+            "step_signal_delivered",
+            Operation::StepSignalDelivered { job, attempt, step, sequence: 3 }.at(Time(0)),
+        ),
         (
             "update_step",
-            Command::UpdateStep { at, job, step: Some(step), time_limit: Limit::Max(5) },
+            Operation::UpdateStep { job, step: Some(step), time_limit: Limit::Max(5) }.at(at),
         ),
-        ("step_time_limit_reached", Command::StepTimeLimitReached { at, job, attempt, step }),
+        ("step_time_limit_reached", Operation::StepTimeLimitReached { job, attempt, step }.at(at)),
     ]
 }
 
@@ -243,14 +266,17 @@ fn user_commands(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
     let partition = Box::new(golden_config(2).partitions[1].clone());
     let name = PartitionName::from("short");
     vec![
-        ("configure", Command::Configure { at, config: Box::new(golden_config(2)) }),
-        ("configure_accounts", Command::Configure { at, config: Box::new(accounts()) }),
-        ("submit", Command::Submit { at, key, by: ALICE, spec: Box::new(spec()) }),
-        ("update", Command::Update { at, job, by: ROOT, changes: Box::new(changes) }),
-        ("requeue", Command::Requeue { at, job, by: ALICE, flags }),
-        ("kill", Command::Kill { at, job, by: ALICE, signal: 9, flags: 1 }),
-        ("update_partition", Command::UpdatePartition { at, by: ROOT, create: true, partition }),
-        ("delete_partition", Command::DeletePartition { at, by: ROOT, partition: name }),
+        ("configure", Operation::configure(Box::new(golden_config(2))).at(at)),
+        ("configure_accounts", Operation::configure(Box::new(accounts())).at(at)),
+        ("submit", Operation::submit(key, ALICE, Box::new(spec())).at(at)),
+        ("update", Operation::update(job, ROOT, Box::new(changes)).at(at)),
+        ("requeue", Operation::Requeue { job, by: ALICE, flags }.at(at)),
+        ("kill", Operation::Kill { job, by: ALICE, signal: 9, flags: 1 }.at(at)),
+        (
+            "update_partition",
+            Operation::UpdatePartition { by: ROOT, create: true, partition }.at(at),
+        ),
+        ("delete_partition", Operation::DeletePartition { by: ROOT, partition: name }.at(at)),
     ]
 }
 
@@ -260,7 +286,9 @@ fn accounts() -> crate::Config {
                 Parent - root\nAccount - a:Fairshare=3:GrpTRES=cpu=10:MaxWall=60\n\
                 Parent - a\nUser - alice:Fairshare=parent:QOS=high:DefaultQOS=high";
     let load = |_: &str| Ok(text.to_owned());
-    let parsed = flurm_conf::associations::parse(&load, "f").expect("it is good");
+    let mut parsed = flurm_conf::associations::parse(&load, "f").expect("it is good");
+    // The released bytes have a root without a list.
+    parsed.associations.list[0].qos.clear();
     let mut config = golden_config(1);
     config.settings.priority = Some(crate::Multifactor {
         age: 1,
@@ -284,47 +312,48 @@ fn nodes(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command
         reason: Some(String::from("disk")),
         ..NodeChanges::default()
     };
-    let registered = Command::NodeRegistered {
-        at,
+    let registered = Operation::NodeRegistered {
         node: node.clone(),
         facts: Box::new(facts()),
         running: vec![(job, attempt)],
-    };
-    let responding = Command::NodeResponding {
-        at,
-        node: node.clone(),
-        cpu_load: Some(150),
-        free_memory_mb: None,
-    };
+        features: None,
+    }
+    .at(at);
+    let responding =
+        Operation::NodeResponding { node: node.clone(), cpu_load: Some(150), free_memory_mb: None }
+            .at(at);
     let update =
-        Command::UpdateNode { at, node: node.clone(), by: ROOT, changes: Box::new(changes) };
+        Operation::UpdateNode { node: node.clone(), by: ROOT, changes: Box::new(changes) }.at(at);
     vec![
         ("node_registered", registered),
         ("node_responding", responding),
-        ("node_not_responding", Command::NodeNotResponding { at, node: node.clone() }),
-        ("node_down", Command::NodeDown { at, node, cause: DownCause::Silence }),
+        ("node_not_responding", Operation::NodeNotResponding { node: node.clone() }.at(at)),
+        ("node_down", Operation::NodeDown { node, cause: DownCause::Silence }.at(at)),
         ("update_node", update),
         (
             "reboot",
-            Command::Reboot {
-                at,
+            Operation::Reboot {
                 node: name("n1"),
                 by: ROOT,
                 asap: true,
                 next_state: Some(crate::next_states::RESUME),
                 reason: Some("disk".into()),
-            },
+            }
+            .at(at),
         ),
-        ("power", Command::Power { at, step: PowerStep::Suspend, nodes: vec![name("n1")] }),
-        ("create_nodes", Command::CreateNodes { at, nodes: golden_config(1).nodes }),
-        ("delete_node", Command::DeleteNode { at, node: name("n1") }),
+        ("power", Operation::Power { step: PowerStep::Suspend, nodes: vec![name("n1")] }.at(at)),
+        (
+            "create_nodes",
+            Operation::CreateNodes { nodes: golden_config(1).nodes, settings: None }.at(at),
+        ),
+        ("delete_node", Operation::DeleteNode { node: name("n1") }.at(at)),
         ("energy_used", {
             let used = crate::PowerUse { joules: 70, watts: 50, average_watts: 40, measured: at };
-            Command::EnergyUsed { at, readings: vec![(name("n1"), used)] }
+            Operation::EnergyUsed { readings: vec![(name("n1"), used)] }.at(at)
         }),
         ("power_told", {
             let (program, nodes) = (PowerProgram::Resume, vec![name("n1")]);
-            Command::PowerTold { at, program, since: at, nodes }
+            Operation::PowerProgramRan { program, since: at, nodes }.at(at)
         }),
     ]
 }
@@ -333,11 +362,11 @@ fn nodes(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command
 fn recovery(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
     let (node, since, fence) = (name("n1"), Time(1_000), crate::FenceKind::PowerDown);
     vec![
-        ("quarantine", Command::Quarantine { at, job, attempt }),
-        ("users_found", Command::UsersFound { at, uids: [("alice".into(), 1000)].into() }),
-        ("evaluate_dependencies", Command::EvaluateDependencies { at }),
-        ("node_lost", Command::NodeLost { at, node: node.clone() }),
-        ("node_fenced", Command::NodeFenced { at, node, since, fence }),
+        ("quarantine", Operation::Quarantine { job, attempt }.at(at)),
+        ("users_found", Operation::UsersFound { uids: [("alice".into(), 1000)].into() }.at(at)),
+        ("evaluate_dependencies", Operation::EvaluateDependencies.at(at)),
+        ("node_lost", Operation::NodeLost { node: node.clone() }.at(at)),
+        ("node_fenced", Operation::NodeFenced { node, since, fence }.at(at)),
     ]
 }
 
@@ -352,50 +381,57 @@ fn whole_cluster(at: Time, job: JobId) -> Vec<(&'static str, Command)> {
         nodes: Some(2),
         cpus: Some(8),
     };
+    let access = |change| Operation::OfCluster { act: ClusterAct::Access(change) }.at(at);
+    let membership =
+        crate::Membership { gid: 100, gids: vec![7, 100], allowed: vec!["lab".into()] };
     let holder = crate::LeaseHolder::new(job, AttemptId(9), "n1".into());
     let (script, factors) = (Some("return 1".into()), vec![(job, -3)]);
     vec![
-        ("checkpoint", Command::OfCluster { at, act: ClusterAct::Checkpoint }),
-        ("finalize", Command::OfCluster { at, act: ClusterAct::Finalize(18) }),
-        ("confirm", Command::OfCluster { at, act: ClusterAct::Confirm }),
-        ("discard", Command::OfCluster { at, act: ClusterAct::Discard { first: 5, last: 6 } }),
-        ("purge_expired", Command::OfCluster { at, act: ClusterAct::PurgeExpired }),
-        ("purge_job", Command::OfCluster { at, act: ClusterAct::PurgeJob(JobId(7)) }),
-        ("evaluate_job", Command::OfCluster { at, act: ClusterAct::EvaluateJob(JobId(7)) }),
+        ("checkpoint", Operation::OfCluster { act: ClusterAct::Checkpoint }.at(at)),
+        ("finalize", Operation::OfCluster { act: ClusterAct::Finalize(18) }.at(at)),
+        ("confirm", Operation::OfCluster { act: ClusterAct::Confirm }.at(at)),
+        ("discard", Operation::OfCluster { act: ClusterAct::Discard { first: 5, last: 6 } }.at(at)),
+        ("purge_expired", Operation::OfCluster { act: ClusterAct::PurgeExpired }.at(at)),
+        ("purge_job", Operation::OfCluster { act: ClusterAct::PurgeJob(JobId(7)) }.at(at)),
+        ("evaluate_job", Operation::OfCluster { act: ClusterAct::EvaluateJob(JobId(7)) }.at(at)),
         (
             "raise_priorities",
-            Command::OfCluster { at, act: ClusterAct::RaisePriorities(vec![job]) },
+            Operation::OfCluster { act: ClusterAct::RaisePriorities(vec![job]) }.at(at),
         ),
         (
             "store_evaluations",
-            Command::OfCluster { at, act: ClusterAct::StoreEvaluations(vec![evaluation]) },
+            Operation::OfCluster { act: ClusterAct::StoreEvaluations(vec![evaluation]) }.at(at),
         ),
         (
             "override",
-            Command::OfCluster {
-                at,
+            Operation::OfCluster {
                 act: ClusterAct::Override {
-                    kind: crate::Extension::PartitionTopology,
+                    kind: crate::Overridable::PartitionTopology,
                     subject: "main".into(),
                     value: Some("racks".into()),
                 },
-            },
+            }
+            .at(at),
         ),
         (
             "change_suspend_exceptions",
-            Command::OfCluster {
-                at,
+            Operation::OfCluster {
                 act: ClusterAct::ChangeSuspendExceptions(
-                    crate::Extension::SuspendExcNodes,
+                    crate::Overridable::SuspendExcNodes,
                     crate::ExceptionChange::Add("n1".into()),
                 ),
-            },
+            }
+            .at(at),
         ),
-        ("lease_lost", Command::OfCluster { at, act: ClusterAct::LeaseLost(holder.clone()) }),
-        ("lease_fenced", Command::OfCluster { at, act: ClusterAct::LeaseFenced(holder) }),
-        ("begin_epoch", Command::OfCluster { at, act: ClusterAct::BeginEpoch(epoch) }),
-        ("site_script", Command::OfSiteFactor { at, act: SiteFactorAct::Script(script) }),
-        ("site_factors", Command::OfSiteFactor { at, act: SiteFactorAct::Set(factors) }),
+        ("lease_lost", Operation::OfCluster { act: ClusterAct::LeaseLost(holder.clone()) }.at(at)),
+        ("lease_fenced", Operation::OfCluster { act: ClusterAct::LeaseFenced(holder) }.at(at)),
+        ("access_groups", access(crate::AccessChange::Groups(vec![JobId(7)], membership))),
+        ("access_unknown", access(crate::AccessChange::Unknown(1001))),
+        ("access_known", access(crate::AccessChange::Known(1001))),
+        ("access_sign_out", access(crate::AccessChange::SignOut(1001))),
+        ("begin_epoch", Operation::OfCluster { act: ClusterAct::BeginEpoch(epoch) }.at(at)),
+        ("site_script", Operation::OfSiteFactor { act: SiteFactorAct::Script(script) }.at(at)),
+        ("site_factors", Operation::OfSiteFactor { act: SiteFactorAct::Set(factors) }.at(at)),
     ]
 }
 
@@ -404,7 +440,7 @@ fn schedule_selected(at: Time, job: JobId) -> Command {
     let selected =
         vec![vec![crate::Chosen { cores: [1, 3].into_iter().collect(), gres: vec![gpu] }]];
     let reasons = vec![(job, crate::Reason::MaxMemPerLimit)];
-    Command::ScheduleSelected { at, starts: Vec::new(), selected, reasons }
+    Operation::Schedule { starts: Vec::new(), selected, reasons, submission: None }.at(at)
 }
 
 fn place_step(at: Time, job: JobId) -> Command {
@@ -416,12 +452,19 @@ fn place_step(at: Time, job: JobId) -> Command {
         cpu_freq: [Some(5), None, Some(6)],
         cpus_per_task: 7,
     });
-    Command::PlaceStep { at, job, key: None, spec: Box::new(step_spec()), options }
+    Operation::PlaceStep {
+        job,
+        key: None,
+        spec: Box::new(step_spec()),
+        options: Some(options),
+        launch: None,
+    }
+    .at(at)
 }
 
 /// Raises the version of a cluster.
 fn finalized(mut cluster: Cluster, version: u8) -> Cluster {
-    cluster.apply(&Command::OfCluster { at: Time(0), act: ClusterAct::Finalize(version) });
+    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(version) }.at(Time(0)));
     cluster
 }
 
@@ -432,21 +475,29 @@ fn storage(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Comma
         crate::AssociationChanges::between(&Default::default(), &wanted.associations, &wanted.uids);
     let change = Box::new(crate::AssociationAct::Change(changes.expect("they differ")));
     let trim = crate::OutboxAct::Trim { queue: crate::Queue::Completions, epoch: 5, through: 6 };
-    let report = Command::StepPartEnded { at, job, attempt, step: 1, range: (0, 1), status: 9 };
     let max = crate::TaskUsage { value: 4, node: 1, task: 2 };
     let input = [(2, crate::TresUsage { max, total: 7, ..Default::default() })].into();
     let usage = Box::new(crate::StepUsage { user_us: 3, input, ..Default::default() });
+    let report = Operation::StepPartEnded {
+        job,
+        attempt,
+        step: 1,
+        range: (0, 1),
+        status: 9,
+        usage: Some(usage),
+    }
+    .at(at);
     let request = crate::RequestId::new(7, RequestKey([9; 16]));
     vec![
         ("once_opening", request.opening(at, vec![1, 2], None)),
-        ("once_part", request.part(at, 3, Command::Purge { at })),
-        ("of_associations", Command::OfAssociations { at, act: change }),
-        ("trim_outbox", Command::OfOutbox { at, act: Box::new(trim) }),
+        ("once_part", request.part(at, 3, Operation::Purge.at(at))),
+        ("of_associations", Operation::OfAssociations { act: change }.at(at)),
+        ("trim_outbox", Operation::OfOutbox { act: Box::new(trim) }.at(at)),
         (
             "write_outbox",
-            Command::OfOutbox { at, act: Box::new(crate::OutboxAct::Write(vec![1, 2])) },
+            Operation::OfOutbox { act: Box::new(crate::OutboxAct::Write(vec![1, 2])) }.at(at),
         ),
-        ("with_usage", Command::WithUsage { report: Box::new(report), usage }),
+        ("with_usage", report),
     ]
 }
 
@@ -469,9 +520,9 @@ fn cluster_with_backlog() -> Cluster {
 /// Adds a receipt with a success and a refusal, if the cluster's version has receipts.
 fn with_receipt(mut cluster: Cluster) -> Cluster {
     let (at, request) = (Time(1), crate::RequestId::new(7, RequestKey([9; 16])));
-    let checkpoint = Command::OfCluster { at, act: ClusterAct::Checkpoint };
+    let checkpoint = Operation::OfCluster { act: ClusterAct::Checkpoint }.at(at);
     cluster.apply(&request.opening(at, vec![1, 2], Some(checkpoint)));
-    cluster.apply(&request.part(at, 1, Command::DeleteNode { at, node: name("none") }));
+    cluster.apply(&request.part(at, 1, Operation::DeleteNode { node: name("none") }.at(at)));
     cluster
 }
 
@@ -494,16 +545,26 @@ fn fixture_before_suspensions() -> Fixture {
     let (at, key) = (fixture.now, None);
     let spec = Box::new(JobSpec { batch: None, ..spec() });
     let client = Box::new(client());
-    let reply = fixture.apply(&Command::Allocate { at, key, by: ALICE, spec, client }).reply;
+    let reply = fixture
+        .apply(&Operation::Allocate { key, by: ALICE, spec, client, clusters: None }.at(at))
+        .reply;
     let Reply::Submitted { job, .. } = reply else { panic!("{reply:?}") };
     fixture.starts(job, &["n1"]);
     let spec = Box::new(StepSpec { memory: None, ..step_spec() });
-    let reply = fixture.apply(&Command::CreateStep { at, job, key, spec: spec.clone() }).reply;
+    let reply = fixture
+        .apply(
+            &Operation::PlaceStep { job, key, spec: spec.clone(), options: None, launch: None }
+                .at(at),
+        )
+        .reply;
     assert_eq!(reply, Reply::Refused(crate::Errno::TooManyRequestedCpus.into()));
     let spec = Box::new(StepSpec { cpus: 1, tasks: 1, ..*spec });
-    let reply = fixture.apply(&Command::CreateStep { at, job, key, spec }).reply;
+    let reply = fixture
+        .apply(&Operation::PlaceStep { job, key, spec, options: None, launch: None }.at(at))
+        .reply;
     assert_eq!(reply, Reply::StepCreated { job, step: 0 });
-    fixture.apply(&Command::SignalStep { at, job, step: 0, signal: 10, flags: 0 });
+    fixture
+        .apply(&Operation::SignalStep { job, step: 0, signal: 10, flags: 0, killer: None }.at(at));
     fixture
 }
 
@@ -548,7 +609,7 @@ fn written(version: u8) -> BTreeMap<&'static str, Vec<u8>> {
 fn every_writable_version_keeps_its_bytes() {
     assert_eq!(GOLDEN.len(), usize::from(FORMAT_VERSION));
     let mut differing = String::new();
-    for version in CLUSTER_VERSION_OLDEST..=FORMAT_VERSION {
+    for version in CLUSTER_VERSION_FIRST..=FORMAT_VERSION {
         let (golden, written) = (golden(version.into()), written(version));
         for (name, bytes) in written.iter().filter(|(name, bytes)| golden.get(*name) != Some(bytes))
         {
@@ -627,15 +688,15 @@ fn all_formats_decode() {
 
 #[test]
 fn an_unknown_kind_of_command_is_an_error_and_not_skipped() {
-    let mut bytes = Command::Purge { at: Time(0) }.encode();
-    bytes[2] = 200;
+    let mut bytes = Operation::Purge.at(Time(0)).encode();
+    *bytes.last_mut().unwrap() = 200;
     let error = Command::decode(&bytes).expect_err("there is no such command");
     assert!(matches!(error, CodecError::Content(_)), "{error}");
 }
 
 #[test]
 fn version_kind_and_content_errors_are_distinct() {
-    let bytes = Command::Purge { at: Time(0) }.encode();
+    let bytes = Operation::Purge.at(Time(0)).encode();
     let mut newer = bytes.clone();
     newer[1] = FORMAT_VERSION + 1;
     let found = FORMAT_VERSION + 1;

@@ -5,8 +5,8 @@ use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::Context;
 use crate::{
-    AssociationAct, Chosen, Cluster, ClusterAct, Command, Event, Reason, Reply, SiteFactorAct,
-    Start,
+    AssociationAct, Chosen, Cluster, ClusterAct, Command, Event, Operation, Reason, Reply,
+    SiteFactorAct, Start,
 };
 
 /// Maximum number of parts of a command that finds its own work.
@@ -21,47 +21,45 @@ impl Cluster {
     /// Returns independent commands that do the work of `command` for one job or node each. There
     /// are none if it is not a batch.
     pub fn parts_of(&self, command: &Command) -> Vec<Command> {
-        let Some(at) = command.at() else { return Vec::new() };
-        let of_cluster = |act| Command::OfCluster { at, act };
-        match command {
-            Command::Schedule { starts, reasons, .. } => {
-                self.schedule_parts(at, starts, &[], reasons)
-            }
-            Command::ScheduleSelected { starts, selected, reasons, .. } => {
+        let at = command.at;
+        let of_cluster = |act| Operation::OfCluster { act }.at(at);
+        match &command.operation {
+            _ if command.receipt.is_some() => Vec::new(),
+            Operation::Schedule { starts, selected, reasons, submission: None } => {
                 self.schedule_parts(at, starts, selected, reasons)
             }
-            Command::Purge { .. } => {
+            Operation::Purge => {
                 let finished = self.index.finished.iter();
                 let due = finished.take_while(|(ended, _)| self.is_past_min_age(*ended, at));
                 let due = due.map(|(_, id)| *id).filter(|id| self.may_purge(*id));
                 due.take(PARTS_MAX).map(ClusterAct::PurgeJob).map(of_cluster).collect()
             }
-            Command::EvaluateDependencies { .. } => {
+            Operation::EvaluateDependencies => {
                 let due = self.deferred_jobs().take(PARTS_MAX);
                 due.map(ClusterAct::EvaluateJob).map(of_cluster).collect()
             }
-            Command::OfCluster { act: ClusterAct::RaisePriorities(jobs), .. } => {
+            Operation::OfCluster { act: ClusterAct::RaisePriorities(jobs), .. } => {
                 each(jobs, |one| of_cluster(ClusterAct::RaisePriorities(one)))
             }
-            Command::OfCluster { act: ClusterAct::StoreEvaluations(all), .. } => {
+            Operation::OfCluster { act: ClusterAct::StoreEvaluations(all), .. } => {
                 each(all, |one| of_cluster(ClusterAct::StoreEvaluations(one)))
             }
-            Command::Power { step, nodes, .. } => {
-                each(nodes, |nodes| Command::Power { at, step: *step, nodes })
+            Operation::Power { step, nodes, .. } => {
+                each(nodes, |nodes| Operation::Power { step: *step, nodes }.at(at))
             }
-            &Command::PowerTold { program, since, ref nodes, .. } => {
-                each(nodes, |nodes| Command::PowerTold { at, program, since, nodes })
+            &Operation::PowerProgramRan { program, since, ref nodes, .. } => {
+                each(nodes, |nodes| Operation::PowerProgramRan { program, since, nodes }.at(at))
             }
-            Command::EnergyUsed { readings, .. } => {
-                each(readings, |readings| Command::EnergyUsed { at, readings })
+            Operation::EnergyUsed { readings, .. } => {
+                each(readings, |readings| Operation::EnergyUsed { readings }.at(at))
             }
-            Command::OfSiteFactor { act: SiteFactorAct::Set(factors), .. } => {
-                each(factors, |one| Command::OfSiteFactor { at, act: SiteFactorAct::Set(one) })
+            Operation::OfSiteFactor { act: SiteFactorAct::Set(factors), .. } => {
+                each(factors, |one| Operation::OfSiteFactor { act: SiteFactorAct::Set(one) }.at(at))
             }
-            Command::OfAssociations { act, .. } => {
+            Operation::OfAssociations { act, .. } => {
                 let AssociationAct::Review { exhausted } = &**act else { return Vec::new() };
                 let review = |exhausted| Box::new(AssociationAct::Review { exhausted });
-                each(exhausted, |one| Command::OfAssociations { at, act: review(one) })
+                each(exhausted, |one| Operation::OfAssociations { act: review(one) }.at(at))
             }
             _ => Vec::new(),
         }
@@ -80,16 +78,10 @@ impl Cluster {
             let group = first..first + self.starts_together(&starts[first..]);
             first = group.end;
             let (starts, reasons) = (starts[group.clone()].to_vec(), Vec::new());
-            parts.push(match selected.get(group).map(<[_]>::to_vec) {
-                Some(selected) => Command::ScheduleSelected { at, starts, selected, reasons },
-                None => Command::Schedule { at, starts, reasons },
-            });
+            let selected = selected.get(group).map(<[_]>::to_vec).unwrap_or_default();
+            parts.push(Operation::Schedule { starts, reasons, selected, submission: None }.at(at));
         }
-        parts.extend(each(reasons, |reasons| Command::Schedule {
-            at,
-            starts: Vec::new(),
-            reasons,
-        }));
+        parts.extend(each(reasons, |reasons| Operation::schedule(Vec::new(), reasons).at(at)));
         parts
     }
 

@@ -9,14 +9,13 @@
 use std::ops::Range;
 
 use crate::codec::{self, CodecError, HEADER_BYTES, KIND_COMMAND};
-use crate::{ClusterAct, Command};
+use crate::{ClusterAct, Command, Operation};
 
 /// First byte of a command with a [`Stamp`].
 const KIND_STAMPED: u8 = 0xC3;
 
 /// The condition of the leader when it proposed an entry. Written from cluster version 21.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Stamp {
     /// The index up to which it had applied the log. Those entries can no longer be discarded.
     pub applied: u64,
@@ -60,7 +59,8 @@ pub(crate) fn decode(entry: &[u8]) -> Result<Command, CodecError> {
 impl Command {
     /// The indexes of the entries that this command discards if it is the entry `index`.
     pub fn discards(&self, index: u64) -> Option<Range<u64>> {
-        let Self::OfCluster { act: ClusterAct::Discard { first, last }, .. } = self else {
+        let Operation::OfCluster { act: ClusterAct::Discard { first, last } } = &self.operation
+        else {
             return None;
         };
         (index.checked_sub(1) == Some(*last)).then_some(*first..index)
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_stamp_keeps_its_bytes() {
-        let command = Command::Purge { at: Time(0) };
+        let command = Operation::Purge.at(Time(0));
         let plain = codec::encode_as(KIND_COMMAND, 21, &command);
         let entry = Stamp::new(0x0102, 9).attach(&plain);
         assert_eq!(entry, [0xC3, 21, 19, 0, 2, 1, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0]);

@@ -22,11 +22,16 @@ use crate::{
 pub(crate) const PURGE_MAX: usize = 10_000;
 
 impl Cluster {
-    pub(crate) fn configure(&mut self, cx: &mut Context<'_>, config: &Config) -> Outcome {
+    pub(crate) fn configure(
+        &mut self,
+        cx: &mut Context<'_>,
+        config: &Config,
+        new_details: Option<&crate::SettingDetails>,
+    ) -> Outcome {
         let at = cx.at;
         check_config(config)?;
         let details = self.setting_details.clone();
-        if let Some(crate::Addition::Settings(new)) = cx.addition {
+        if let Some(new) = new_details {
             self.check_external_nodes(new)?;
             self.setting_details = new.clone().into();
         }

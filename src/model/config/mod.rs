@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod configure;
+pub(crate) mod details;
 pub(crate) mod history;
 pub(crate) mod job_defaults;
 mod nodes;

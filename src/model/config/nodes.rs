@@ -3,15 +3,17 @@
 use flurm_base::Time;
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::config::configure::reconfigure;
-use crate::{Cluster, InitialState, Node, NodeBase, NodeConf, NodeFlags, NodeName, compat_rules};
+use crate::{
+    CLUSTER_VERSION_DETAILS, Cluster, InitialState, Node, NodeBase, NodeConf, NodeFlags, NodeName,
+    legacy,
+};
 
 impl Cluster {
     /// Reverts what `scontrol update` has changed in the definitions of slurm.conf's nodes.
     pub(super) fn undo_node_updates(&mut self) {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::undo_node_updates(self);
+            return legacy::rules::undo_node_updates(self);
         }
         self.nodes.update_all(|node| {
             node.features_active = None;
@@ -30,7 +32,7 @@ impl Cluster {
         by_order: bool,
     ) {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::redefine_node(self, cx, conf, index);
+            return legacy::rules::redefine_node(self, cx, conf, index);
         }
         let (at, used) = (cx.at, self.node_use(&conf.name));
         // slurmctld restarts, and counts a node as idle from its next registration, except a cloud node.

@@ -53,6 +53,7 @@ pub enum ReturnToService {
 
 /// Cluster-wide settings that decide how commands apply.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Settings {
     /// `ClusterName`.
     pub cluster_name: String,
@@ -226,6 +227,79 @@ pub struct Settings {
     /// replay unchanged.
     #[serde(deserialize_with = "crate::codec::since::<16, _, _>")]
     pub revised_job_control: bool,
+    /// The topologies besides the default one, and the links between GPUs.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub fabric: FabricRules,
+    /// Expedited requeue.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub expedited: ExpeditedRules,
+    /// `SlurmctldParameters=node_reg_mem_percent`.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub node_memory_percent: Option<u64>,
+    /// `ReconfigFlags=KeepPowerSaveSettings`.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub keeps_power_save: bool,
+    /// The [lists](crate::PowerRules::EXCEPTIONS) of nodes that power saving leaves up, as written.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub suspend_exceptions: [String; 3],
+}
+
+/// The settings for topologies and GPU links.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FabricRules {
+    /// The topologies of topology.yaml by name; `None` for the default one.
+    pub topologies: Vec<(String, Option<crate::Topology>)>,
+    /// The partitions that have `Topology` or `Exclusive=TOPO`, in the order of slurm.conf.
+    pub partitions: Vec<PartitionTopology>,
+    /// `CR_NO_DIST_TOPO_BLOCK`.
+    pub ranks_ignore_topology: bool,
+    /// Each value of `RestrictedCoresPerGPU`, with the hostlist of its nodes.
+    pub restricted_cores: Vec<(u16, String)>,
+    /// The number of channels of `switch/nvidia_imex`.
+    pub imex_channels: Option<u32>,
+}
+
+/// The topology settings of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionTopology {
+    /// The partition's name.
+    pub partition: String,
+    /// `Topology`.
+    pub name: Option<String>,
+    /// `Exclusive=TOPO`.
+    pub is_exclusive: bool,
+}
+
+/// The `SlurmctldParameters` for expedited requeue.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpeditedRules {
+    /// `enable_expedited_requeue`.
+    pub is_enabled: bool,
+    /// `job_lease`, seconds.
+    pub lease_s: Option<u16>,
+    /// `replacement_wait`, seconds.
+    pub replacement_wait_s: Option<u16>,
+    /// `max_expedited_requeue`.
+    pub restarts_max: Option<u16>,
+}
+
+impl FabricRules {
+    /// The topology of this name; `Some(None)` if it is the default one.
+    pub fn topology(&self, name: &str) -> Option<Option<&crate::Topology>> {
+        self.topologies.iter().find(|(own, _)| own == name).map(|(_, topology)| topology.as_ref())
+    }
+
+    /// The nodes that have `RestrictedCoresPerGPU`.
+    pub(crate) fn cores_per_gpu(&self) -> std::collections::BTreeMap<crate::NodeName, u16> {
+        let names = |nodes: &str| crate::job::details::node_names(nodes).unwrap_or_default();
+        let all = self.restricted_cores.iter();
+        all.flat_map(|(count, nodes)| names(nodes).into_iter().map(|name| (name, *count))).collect()
+    }
 }
 
 /// A controller of the cluster.
@@ -332,6 +406,11 @@ impl Default for Settings {
             requeue_delay: crate::RequeueDelay::None,
             users_delete_reservations: false,
             revised_job_control: false,
+            fabric: FabricRules::default(),
+            expedited: ExpeditedRules::default(),
+            node_memory_percent: None,
+            keeps_power_save: false,
+            suspend_exceptions: Default::default(),
             slurmd_port: 0,
             core_spec_by_jobs: false,
             oom_kills_step: false,

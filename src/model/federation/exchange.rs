@@ -3,9 +3,9 @@
 use flurm_base::{JobId, codec};
 use serde::{Deserialize, Serialize};
 
-use super::CLUSTER_VERSION_FEDERATION;
 use super::membership::origin_of;
 use super::record::{Role, Stage};
+use crate::CLUSTER_VERSION_FEDERATION;
 use crate::{AllocClient, Cluster, CodecError, JobSpec, Question};
 
 /// First byte of an [`Exchange`].

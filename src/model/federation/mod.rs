@@ -21,23 +21,13 @@ use self::exchange::{JobBatch, Position};
 use self::membership::{Federation, origin_of};
 use self::record::{FederatedJob, Role};
 use crate::cluster::apply::{Context, Events, Outcome};
-use crate::{Cluster, Command, Errno, Event, Launch, Question, Refusal, Reply};
-
-/// The cluster version that adds federations, and the format of the calls between clusters.
-pub const CLUSTER_VERSION_FEDERATION: u8 = 19;
+use crate::{Cluster, Event, Launch, Question, Reply};
 
 /// A change of the federation's state. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FederationAct {
     /// Sets the membership that the accounting storage has; `None` leaves the federation.
     Membership(Option<Federation>),
-    /// A submission or update that names its clusters (`--clusters`).
-    WithClusters {
-        /// Names separated by commas.
-        clusters: String,
-        /// A [`Command::Submit`], [`Command::Allocate`] or [`Command::Update`].
-        command: Box<Command>,
-    },
     /// Applies a peer's batch, whose offers have passed admission.
     Receive {
         /// The sender.
@@ -145,19 +135,6 @@ impl State {
     }
 }
 
-impl Command {
-    /// The command inside a [`FederationAct::WithClusters`], or else this one.
-    pub fn without_clusters(&self) -> &Self {
-        match self {
-            Self::OfFederation { act, .. } => match &**act {
-                FederationAct::WithClusters { command, .. } => command,
-                _ => self,
-            },
-            _ => self,
-        }
-    }
-}
-
 impl Cluster {
     /// The federation of which this cluster is a member.
     pub fn federation(&self) -> Option<&Federation> {
@@ -211,9 +188,6 @@ impl Cluster {
     ) -> Outcome {
         match act {
             FederationAct::Membership(next) => self.set_membership(cx, next.as_ref()),
-            FederationAct::WithClusters { clusters, command } => {
-                self.with_clusters(clusters, command, cx.events)
-            }
             FederationAct::Receive { peer, batch } => Ok(self.receive(cx, *peer, batch)),
             FederationAct::Link { peer, controllers } => {
                 Ok(self.set_link(cx, *peer, controllers.as_deref()))
@@ -224,25 +198,6 @@ impl Cluster {
                 Ok(Reply::Done)
             }
             FederationAct::RemoveSibling { job, cluster } => self.remove_sibling(cx, *job, cluster),
-        }
-    }
-
-    fn with_clusters(&mut self, clusters: &str, command: &Command, events: &mut Events) -> Outcome {
-        let clusters = Some(clusters);
-        match command {
-            Command::Submit { at, key, by, spec } => {
-                self.submit_to(&mut Context::new(*at, events), *key, *by, spec, clusters)
-            }
-            Command::Allocate { at, key, by, spec, client } => {
-                let reply =
-                    self.submit_to(&mut Context::new(*at, events), *key, *by, spec, clusters)?;
-                self.attach_client(*at, &reply, client);
-                Ok(reply)
-            }
-            Command::Update { at, job, by, changes } => {
-                self.update_federated(&mut Context::new(*at, events), *job, *by, changes, clusters)
-            }
-            _ => Err(Refusal::from(Errno::NotSupported)),
         }
     }
 

@@ -7,8 +7,8 @@ use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     AllocClient, BatchEntry, Cluster, ClusterAct, Command, Dependency, DependencyKind,
     DependencyState, DependencyTasks, Errno, Exchange, Federation, FederationAct, Hold, JobBase,
-    JobBatch, JobChanges, JobFlags, JobSpec, Member, NewEpoch, Notice, Offer, Offered, Position,
-    Question, Reason, RemoteEnd, RemoteRequeue, Reply, Stage, member_states,
+    JobBatch, JobChanges, JobFlags, JobSpec, Member, NewEpoch, Notice, Offer, Offered, Operation,
+    Position, Question, Reason, RemoteEnd, RemoteRequeue, Reply, Stage, member_states,
 };
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -60,10 +60,10 @@ pub(crate) fn golden_commands(at: Time, job: JobId) -> Vec<(&'static str, Comman
         (DependencyKind::AfterOk, DependencyTasks::None, DependencyState::Met);
     let condition = Question::Job(Dependency { kind, job, tasks, state, saw_failure: false });
     let singleton = Question::Singleton { job, key: (1, text.clone()), submit: at, is_clear: true };
-    let command = Box::new(Command::Purge { at });
+    let mut unsupported = Operation::Purge;
+    unsupported.set_clusters("a,b".into());
     let acts = [
         ("federation_members", FederationAct::Membership(Some(federation(1)))),
-        ("federation_clusters", FederationAct::WithClusters { clusters: "a,b".into(), command }),
         ("federation_batch", FederationAct::Receive { peer: 2, batch }),
         ("federation_link", FederationAct::Link { peer: 2, controllers: Some(vec![(text, 1)]) }),
         ("federation_return", FederationAct::ReturnGrants(vec![(job, 2)])),
@@ -73,7 +73,11 @@ pub(crate) fn golden_commands(at: Time, job: JobId) -> Vec<(&'static str, Comman
         ),
         ("federation_sibling", FederationAct::RemoveSibling { job, cluster: "b".into() }),
     ];
-    acts.map(|(name, act)| (name, Command::OfFederation { at, act: Box::new(act) })).into()
+    [
+        &acts.map(|(name, act)| (name, Operation::OfFederation { act: Box::new(act) }.at(at)))[..],
+        &[("federation_clusters", unsupported.at(at))],
+    ]
+    .concat()
 }
 
 /// Clusters 1 to 3; index 0 is not a member.
@@ -100,7 +104,7 @@ impl Grid {
     fn act(&mut self, id: u8, act: FederationAct) -> Reply {
         let fixture = self.on(id);
         let reply =
-            fixture.apply(&Command::OfFederation { at: fixture.now, act: Box::new(act) }).reply;
+            fixture.apply(&Operation::OfFederation { act: Box::new(act) }.at(fixture.now)).reply;
         assert!(Cluster::restore(&fixture.cluster.snapshot()).unwrap() == fixture.cluster);
         reply
     }
@@ -177,7 +181,7 @@ impl Grid {
         *fixture = backup;
         fixture.passes(600);
         let act = ClusterAct::BeginEpoch(NewEpoch::default());
-        fixture.apply(&Command::OfCluster { at: fixture.now, act });
+        fixture.apply(&Operation::OfCluster { act }.at(fixture.now));
         fixture
     }
 
@@ -301,7 +305,7 @@ fn a_sibling_that_was_cut_off_drops_copies_of_purged_jobs() {
     grid.ends_on(1, gone, 0);
     grid.on(1).passes(3_600);
     let at = grid.on(1).now;
-    grid.on(1).apply(&Command::Purge { at });
+    grid.on(1).apply(&Operation::Purge.at(at));
     grid.act(3, FederationAct::Link { peer: 1, controllers: Some(Vec::new()) });
     grid.sync();
     assert_eq!((grid.copies(gone), grid.copies(kept)), (vec![], vec![1, 2, 3]));

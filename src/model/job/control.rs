@@ -3,12 +3,11 @@
 use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::apply::{Context, Events, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::{Ending, hold_for};
 use crate::signals::{SIGCONT, SIGKILL, SIGSTOP};
 use crate::{
-    Actor, Cluster, EndCause, Errno, Event, Hold, Job, JobBase, JobFlags, Launch, Reason, Refusal,
-    Reply, RequeueFlags, SignalRequest,
+    Actor, CLUSTER_VERSION_DETAILS, Cluster, EndCause, Errno, Event, Hold, Job, JobBase, JobFlags,
+    Launch, Reason, Refusal, Reply, RequeueFlags, SignalRequest,
 };
 
 /// `KILL_JOB_BATCH`: the batch script only.
@@ -48,7 +47,7 @@ impl Cluster {
         let job = self.find_job(id)?;
         match job.base {
             // Only a filter of `scancel --ctld` can select a part of a pending hetjob.
-            JobBase::Pending if job.is_led() && !cx.is_for_component() => {
+            JobBase::Pending if job.is_led() && !cx.is_for_component => {
                 Err(Refusal::from(Errno::NotWholeHetJob))
             }
             JobBase::Pending if kills => {
@@ -116,7 +115,7 @@ impl Cluster {
         self.queue_end_mail(at, id);
         self.abort_allocation(at, id);
         self.complete_cleanup(cx, id);
-        if !cx.is_for_component() {
+        if !cx.is_for_component {
             self.cancel_components(cx, id);
         }
         Reply::Done

@@ -6,11 +6,10 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::encoding::sentinels::NOT_ACCRUING;
+use crate::sentinels::NOT_ACCRUING;
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Limit, PartitionName, Reason, Start, enforce,
-    priority_flags,
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, Limit, PartitionName,
+    Reason, Start, enforce, priority_flags,
 };
 
 /// Maximum number of pending jobs that a start searches for one that blocks its partition.

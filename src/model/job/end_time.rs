@@ -3,7 +3,7 @@
 
 use flurm_base::{Span, Time};
 
-use crate::{Job, JobSpec, Limit, annotation};
+use crate::{Job, JobSpec, Limit};
 
 impl Job {
     /// The end of a run of `minutes` from `start`, with suspensions and `EndTime` updates.
@@ -13,7 +13,7 @@ impl Job {
 
     /// Moves an `end` that follows from the job's start by what updates have added or removed.
     pub fn postponed(&self, end: Time) -> Time {
-        Time(end.0.saturating_add(self.spec.requests.get::<annotation::EndOffset>().unwrap_or(0)))
+        Time(end.0.saturating_add(self.spec.requests.details.end_offset.unwrap_or(0)))
     }
 
     /// Makes the running job end at `end` once it has `spec`.
@@ -25,7 +25,7 @@ impl Job {
         let minutes = u32::try_from(minutes.max(1)).unwrap_or(u32::MAX).min(u32::MAX - 2);
         spec.time_limit = Some(Limit::Max(minutes));
         let offset = end.0.saturating_sub((start + Span::secs(u64::from(minutes) * 60)).0);
-        spec.requests.set::<annotation::EndOffset>(Some(offset));
+        spec.requests.details.set_end_offset(Some(offset));
     }
 
     /// Moves an end that a shorter time limit has put before `now`. `OverTimeLimit` counts from there.
@@ -33,22 +33,22 @@ impl Job {
         if self.time_limit_end().is_none_or(|end| end >= now) {
             return;
         }
-        self.remove_annotation::<annotation::EndOffset>();
+        self.clear_end_offset();
         let offset = self.time_limit_end().map(|end| now.0.saturating_sub(end.0));
-        self.spec_mut().requests.set::<annotation::EndOffset>(offset);
+        self.details_mut().set_end_offset(offset);
     }
 
     /// As in Slurm, a running job whose limit is removed counts its time from `now`, also for a later limit.
     pub(super) fn count_unlimited_from(&mut self, now: Time) {
         let offset = self.start.map(|start| now.0 - self.counts_from(start).0);
-        self.spec_mut().requests.set::<annotation::EndOffset>(offset);
+        self.details_mut().set_end_offset(offset);
     }
 
     /// Extends the time limit by the time since the job's start.
     pub(crate) fn count_time_limit_from(&mut self, now: Time) {
         let Some(start) = self.start.filter(|start| start.secs() < now.secs()) else { return };
         if self.time_limit_end().is_some() {
-            self.spec_mut().requests.set::<annotation::EndOffset>(Some(now.0 - start.0));
+            self.details_mut().set_end_offset(Some(now.0 - start.0));
         }
     }
 

@@ -6,11 +6,10 @@ use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Context;
-use crate::{Cluster, Event, Job, JobSpec, PartitionName, Start, annotation, values};
+use crate::{Cluster, Event, Job, JobSpec, PartitionName, Start};
 
 /// The result of trying a job that stays pending. Stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Evaluation {
     /// The job.
     pub job: JobId,
@@ -32,8 +31,8 @@ impl Evaluation {
         nodes: Option<u32>,
         cpus: Option<u32>,
     ) -> Option<Self> {
-        let (spec, tried) = (&job.spec, job.spec.requests.get::<annotation::LastTried>());
-        let is_changed = job.has_choices() && tried != Some(values::Target(&target))
+        let (spec, tried) = (&job.spec, job.details().last_tried.as_deref());
+        let is_changed = job.has_choices() && tried != Some(&*target)
             || nodes.is_some_and(|nodes| !spec.has_selected(nodes))
             || cpus.is_some() && cpus != spec.placed_cpus();
         is_changed.then_some(Self { job: job.id, attempt: job.attempt, target, nodes, cpus })
@@ -43,16 +42,16 @@ impl Evaluation {
 impl JobSpec {
     /// The node count of the last selection, or else the minimum.
     pub fn node_estimate(&self) -> u32 {
-        self.requests.get::<annotation::NodeEstimate>().unwrap_or(self.size.nodes_min)
+        self.requests.details.node_estimate.unwrap_or(self.size.nodes_min)
     }
 
     fn has_selected(&self, nodes: u32) -> bool {
-        self.node_estimate() == nodes && !self.requests.has::<annotation::Unselected>()
+        self.node_estimate() == nodes && !self.requests.details.is_unselected
     }
 
     /// The CPUs that the job would be allocated, once the scheduler has placed it (`total_cpus`).
     pub fn placed_cpus(&self) -> Option<u32> {
-        self.requests.get::<annotation::PlacementTried>()
+        self.requests.details.placement_tried
     }
 }
 
@@ -87,11 +86,11 @@ impl Cluster {
         self.change_job(at, id, |job, _| {
             let requests = &mut job.spec_mut().requests;
             if nodes.is_some() {
-                requests.set::<annotation::NodeEstimate>(nodes);
-                requests.set::<annotation::Unselected>(None);
+                requests.details.set_node_estimate(nodes);
+                requests.details.set_unselected(false);
             }
             if cpus.is_some() {
-                requests.set::<annotation::PlacementTried>(cpus);
+                requests.details.set_placement_tried(cpus);
             }
         });
     }

@@ -5,14 +5,13 @@ use flurm_base::{AttemptId, JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::{Cluster, Command, Event, Job, JobBase, Reply};
+use crate::{Cluster, Event, Job, JobBase, Reply};
 
 /// Begins the policy's part of an `AdminComment`.
 const COMMENT_PREFIX: &str = "IdleGPUs: ";
 
 /// The finding that all GPUs of an attempt are idle.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct IdleGpus {
     /// The attempt.
     pub attempt: AttemptId,
@@ -38,20 +37,19 @@ impl IdleGpus {
 
 /// A decision of the policy about a running attempt. Stored: append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum IdleGpuChange {
-    /// For [`Command::Update`], which it replaces: record the finding.
+    /// Record the finding.
     Idle(IdleGpus),
-    /// For [`Command::Update`], which it replaces: withdraw the finding.
+    /// Withdraw the finding.
     Busy(AttemptId),
-    /// For [`Command::Kill`] and [`Command::Requeue`], with the reason. They are stale before the deadline.
+    /// End it, with the reason. This is stale before the deadline.
     End(AttemptId, String),
 }
 
 impl Cluster {
     /// The finding about the job's attempt. That of a requeued job stays until it starts again.
     pub fn idle_gpus(&self, job: &Job) -> Option<&IdleGpus> {
-        let finding = self.details(job.id)?.idle_gpus.as_deref()?;
+        let finding = self.job_history(job.id)?.idle_gpus.as_deref()?;
         let is_current = job.attempt == finding.attempt;
         let is_running = matches!(job.base, JobBase::Running | JobBase::Suspended);
         let applies = match finding.is_enforced {
@@ -69,15 +67,11 @@ impl Cluster {
     pub(crate) fn apply_idle_gpus(
         &mut self,
         cx: &mut Context<'_>,
+        id: JobId,
+        by: crate::Actor,
         change: &IdleGpuChange,
-        command: &Command,
+        requeues: bool,
     ) -> Outcome {
-        let (Command::Update { job: id, .. }
-        | Command::Kill { job: id, .. }
-        | Command::Requeue { job: id, .. }) = *command
-        else {
-            return Ok(Reply::Stale);
-        };
         let (IdleGpuChange::Idle(IdleGpus { attempt, .. })
         | IdleGpuChange::Busy(attempt)
         | IdleGpuChange::End(attempt, _)) = *change;
@@ -89,9 +83,7 @@ impl Cluster {
             IdleGpuChange::End(_, text) => {
                 let deadline = self.idle_gpus(job).and_then(|finding| finding.deadline);
                 let is_due = deadline.is_some_and(|deadline| deadline <= cx.at);
-                if !is_due
-                    || matches!(command, Command::Requeue { .. }) && !self.accepts_requeue(job)
-                {
+                if !is_due || requeues && !self.accepts_requeue(job) {
                     return Ok(Reply::Stale);
                 }
                 flurm_base::sometimes!("a job was ended for its idle GPUs");
@@ -99,7 +91,10 @@ impl Cluster {
                 self.set_idle_gpus(cx.at, id, Some(finding));
                 // Before the end, whose accounting record copies it.
                 self.change_job(cx.at, id, |job, _| note_reason(job, text));
-                return self.dispatch(cx, command);
+                return match requeues {
+                    true => self.requeue_job(cx, id, crate::RequeueFlags::default()),
+                    false => self.kill(cx, id, by, crate::signals::SIGKILL, crate::KILL_CRON),
+                };
             }
         };
         self.set_idle_gpus(cx.at, id, finding);
@@ -108,7 +103,7 @@ impl Cluster {
     }
 
     fn set_idle_gpus(&mut self, at: Time, id: JobId, finding: Option<IdleGpus>) {
-        self.change_details(at, id, |details| details.idle_gpus = finding.map(Box::new));
+        self.change_history(at, id, |history| history.idle_gpus = finding.map(Box::new));
     }
 }
 

@@ -2,19 +2,21 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{Amounts, Cluster, Job, annotation, values};
+use crate::job::details::{Float, LastTres};
+use crate::{Amounts, CLUSTER_VERSION_DETAILS, Cluster, Job};
 
 impl Job {
     /// The billing of the previous attempt.
     pub fn last_billing(&self) -> Option<f64> {
-        self.spec.requests.get::<annotation::LastBilling>()
+        self.spec.requests.details.last_billing.map(|billing| billing.0)
     }
 
     /// The TRES of the previous attempt without billing, if it had finished or lost all its nodes.
     pub fn last_tres(&self) -> Option<Amounts> {
-        let last = self.spec.requests.get::<annotation::LastTres>()?;
-        (last.restarts + 1 == u64::from(self.restarts)).then_some(last.amounts)
+        let LastTres { restarts, cpus, memory_mb, nodes, others } =
+            *self.details().last_tres.clone()?;
+        let amounts = Amounts { cpus, memory_mb, nodes, others, ..Amounts::default() };
+        (restarts + 1 == u64::from(self.restarts)).then_some(amounts)
     }
 }
 
@@ -23,7 +25,7 @@ impl Cluster {
         let Some(held) = self.held_by(id) else { return };
         let job = &self.jobs[&id];
         let billing = self.exact_job_billing(&job.spec, &job.partition, &held);
-        self.set_annotation::<annotation::LastBilling>(at, id, billing);
+        self.change_details(at, id, |it| it.set_last_billing(Some(Float(billing))));
     }
 
     /// Keeps the partition, QOS and node count of the attempt, which a requeued job still shows.
@@ -35,10 +37,10 @@ impl Cluster {
         self.set_last_tried(at, id, &target);
         self.change_job(at, id, |job, _| {
             let requests = &mut job.spec_mut().requests;
-            requests.set::<annotation::NodeEstimate>(Some(nodes));
-            requests.set::<annotation::Unselected>(None);
-            requests.set::<annotation::PlacementTried>(None);
-            requests.set::<annotation::FixedBilling>(None);
+            requests.details.set_node_estimate(Some(nodes));
+            requests.details.set_unselected(false);
+            requests.details.set_placement_tried(None);
+            requests.details.set_fixed_billing(None);
         });
     }
 
@@ -49,11 +51,13 @@ impl Cluster {
                 || (held.nodes == 1 || self.has_no_node_up(job)) && self.skips_cleanup(job)
         };
         let Some(held) = self.held_by(id).filter(is_kept) else { return };
-        let last = values::LastTres { restarts: job.restarts.into(), amounts: held };
+        let Amounts { cpus, memory_mb, nodes, others, .. } = held;
+        let last =
+            Box::new(LastTres { restarts: job.restarts.into(), cpus, memory_mb, nodes, others });
         if !job.is_finished() {
-            self.set_annotation::<annotation::LostNode>(at, id, ());
+            self.change_details(at, id, |it| it.set_lost_node(true));
         }
-        self.set_annotation::<annotation::LastTres>(at, id, last);
+        self.change_details(at, id, |it| it.set_last_tres(Some(last)));
     }
 
     /// Whether slurmctld requeues a job without a cleanup when its only node fails. It does not wait for

@@ -9,7 +9,6 @@ use flurm_base::{JobId, Time};
 
 use crate::{
     Cluster, Job, JobChanges, PartitionConf, PartitionName, PriorityCalculator, PriorityChange,
-    annotation, values,
 };
 
 impl Job {
@@ -101,9 +100,9 @@ impl Cluster {
     }
 
     pub(super) fn set_last_tried(&mut self, at: Time, id: JobId, target: &str) {
-        let (job, target) = (&self.jobs[&id], values::Target(target));
-        if job.has_choices() && job.spec.requests.get::<annotation::LastTried>() != Some(target) {
-            self.set_annotation::<annotation::LastTried>(at, id, target);
+        let job = &self.jobs[&id];
+        if job.has_choices() && job.details().last_tried.as_deref() != Some(target) {
+            self.change_details(at, id, |it| it.set_last_tried(Some(target.to_owned())));
         }
     }
 }

@@ -6,10 +6,10 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::{Ending, hold_for};
 use crate::{
-    Cluster, EndCause, Hold, JobBase, JobFlags, NodeName, Reason, compat_rules, prolog_flags,
+    CLUSTER_VERSION_DETAILS, Cluster, EndCause, Hold, JobBase, JobFlags, NodeName, Reason, legacy,
+    prolog_flags,
 };
 
 const ESLURM_ALREADY_DONE: u32 = 2021;
@@ -44,7 +44,6 @@ pub const LOGIN_FAILURE: (u32, u32) = (ESLURM_USER_ID_MISSING, STATUS_EXIT_1);
 
 /// The prolog for whose failure a job was cancelled. Stored: append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum FailedProlog {
     /// `Prolog`, on this node.
     Node(NodeName),
@@ -65,12 +64,12 @@ impl fmt::Display for FailedProlog {
 impl Cluster {
     /// The prolog for whose failure a job was cancelled.
     pub fn failed_prolog(&self, id: JobId) -> Option<&FailedProlog> {
-        self.details(id)?.failed_prolog.as_ref()
+        self.job_history(id)?.failed_prolog.as_ref()
     }
 
     pub(super) fn forget_failed_prolog(&mut self, at: Time, id: JobId) {
         if self.failed_prolog(id).is_some() {
-            self.change_details(at, id, |details| details.failed_prolog = None);
+            self.change_history(at, id, |history| history.failed_prolog = None);
         }
     }
 
@@ -109,7 +108,7 @@ impl Cluster {
     /// Requeues and holds a job with all of its components, or else cancels it (`_launch_job_fail`).
     fn fail_node_prolog(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName, status: u32) {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::fail_node_prolog(self, cx, id, status);
+            return legacy::rules::fail_node_prolog(self, cx, id, status);
         }
         // slurmctld takes the errno of a prolog for which clients wait as the job's wait status.
         let rules = self.settings.programs;
@@ -157,7 +156,7 @@ impl Cluster {
     /// Slurm launches such a script even after the failure, and the node refuses it.
     fn fail_deferred_launch(&mut self, cx: &mut Context<'_>, id: JobId, node: &NodeName) {
         let prolog = FailedProlog::Node(node.clone());
-        self.change_details(cx.at, id, |details| details.failed_prolog = Some(prolog));
+        self.change_history(cx.at, id, |history| history.failed_prolog = Some(prolog));
         let ending = Ending::new(JobBase::Failed, EndCause::Killed, Reason::None);
         self.end_attempt(cx, id, Ending { exit_status: STATUS_EXIT_1, ..ending });
     }
@@ -177,7 +176,7 @@ impl Cluster {
 
     /// The text of the hold, unless `nohold_on_prolog_fail` is set.
     pub(crate) fn hold_after_prolog(&self) -> Option<&'static str> {
-        let holds = !self.settings.programs.has(prolog_flags::RETRY_ELSEWHERE);
+        let holds = !self.settings.programs.retries_elsewhere;
         holds.then_some("launch failed requeued held")
     }
 
@@ -192,7 +191,7 @@ impl Cluster {
         let leader = self.jobs[&id].het.as_ref().and_then(|het| self.job(het.leader));
         let leader = leader.filter(|it| matches!(it.base, JobBase::Running | JobBase::Suspended));
         let leader = leader.map_or(id, |leader| leader.id);
-        self.change_details(cx.at, leader, |details| details.failed_prolog = Some(prolog));
+        self.change_history(cx.at, leader, |history| history.failed_prolog = Some(prolog));
         for (member, exit_status) in [(id, exit_status), (leader, 0)] {
             if !self.jobs[&member].base.is_terminal() {
                 self.change_job(cx.at, member, |job, _| job.ended_by = Some(0));

@@ -8,13 +8,12 @@ use flurm_base::{AttemptId, JobId, Span, Time};
 
 use crate::cluster::apply::{Context, Nodes};
 use crate::cluster::index::{end_due, over_time_limit_of};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::expedite::Attribution;
 use crate::job::launch_failure::ERRNOS_OF_RACES;
 use crate::{
-    BatchEnd, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Hold, Job,
-    JobBase, JobFlags, Launch, NodeAllocationState, NodeFlags, NodeName, Reason, Reply, annotation,
-    compat_rules,
+    BatchEnd, CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_FABRIC, CLUSTER_VERSION_LIMITS, Cluster,
+    EndCause, Event, Hold, Job, JobBase, JobFlags, Launch, NodeAllocationState, NodeFlags,
+    NodeName, Reason, Reply, legacy,
 };
 
 /// How an attempt ends.
@@ -47,7 +46,7 @@ impl Cluster {
     /// Ends the attempt of a job that holds resources, and starts termination on its nodes.
     pub(crate) fn end_attempt(&mut self, cx: &mut Context<'_>, id: JobId, ending: Ending) {
         if self.version() < CLUSTER_VERSION_FABRIC {
-            return compat_rules::end_attempt(self, cx, id, ending);
+            return legacy::rules::end_attempt(self, cx, id, ending);
         }
         let at = cx.at;
         self.store_final_priority(at, id);
@@ -103,7 +102,7 @@ impl Cluster {
             if !flurm_base::planted::is("model_launches_what_has_ended") {
                 job.launch = Launch::None;
             }
-            job.making_room = None;
+            job.preempt_grace = None;
             job.leaves_by = None;
             job.programs = crate::ProgramsDue { prolog: None, epilog: epilog.then_some(at) };
             job.signals.clear();
@@ -203,7 +202,7 @@ impl Cluster {
     /// Queues a new attempt after the previous one is cleaned up on all nodes.
     pub(crate) fn queue_new_attempt(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::queue_new_attempt(self, cx, id);
+            return legacy::rules::queue_new_attempt(self, cx, id);
         }
         let at = cx.at;
         self.record_last(at, id, false);
@@ -249,7 +248,7 @@ impl Cluster {
             job.submit = submit;
             job.priority = priority;
             clear_run(job);
-            job.remove_annotation::<annotation::EndOffset>();
+            job.clear_end_offset();
             job.resized = None;
             job.derived_exit_status = derived_exit_status;
             if !keeps_partition {
@@ -426,7 +425,7 @@ impl Cluster {
     /// Records the script's exit status for an attempt that has been terminated.
     fn late_end(&mut self, cx: &mut Context<'_>, end: &BatchEnd) -> Reply {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::late_end(self, cx, end);
+            return legacy::rules::late_end(self, cx, end);
         }
         match end.node_restarted {
             true => Reply::Stale,
@@ -634,7 +633,7 @@ impl Cluster {
         if end_due(job, over).is_none_or(|due| due > at && !early) {
             return Reply::Stale;
         }
-        if job.making_room.is_some_and(|room| room.until <= at) {
+        if job.preempt_grace.is_some_and(|room| room.until <= at) {
             self.finish_preemption(cx, id);
             return Reply::Done;
         }
@@ -652,9 +651,11 @@ impl Cluster {
             false => (JobBase::Timeout, Reason::TimeLimit),
         };
         flurm_base::sometimes!("a job ran out of time");
-        // `Command::MarkPassed` may not have been committed yet.
-        if !late && job.marks_told & crate::mail_types::TIME_LIMIT == 0 {
-            self.change_job(at, id, |job, _| job.marks_told |= crate::mail_types::TIME_LIMIT);
+        // `Operation::MarkPassed` may not have been committed yet.
+        if !late && job.time_limit_mail_sent & crate::mail_types::TIME_LIMIT == 0 {
+            self.change_job(at, id, |job, _| {
+                job.time_limit_mail_sent |= crate::mail_types::TIME_LIMIT
+            });
             self.queue_mail(at, id, crate::mail_types::TIME_LIMIT);
         }
         let ending = Ending::new(base, EndCause::TimeLimit, reason);

@@ -9,6 +9,7 @@ mod end_time;
 pub(crate) mod evaluation;
 pub(crate) mod expedite;
 pub(crate) mod het;
+pub(crate) mod history;
 pub(crate) mod idle_gpus;
 mod last_attempt;
 mod last_tried;
@@ -40,7 +41,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Dependencies, JobArray, JobSpec, Limit, NodeName, PartitionName, PreemptGrace, Reason,
-    Suspension, annotation,
+    Suspension,
 };
 
 /// A job's base state.
@@ -378,17 +379,17 @@ pub struct Job {
     pub licenses: Vec<(String, u32)>,
     /// Set during the preemption grace time.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub making_room: Option<PreemptGrace>,
+    pub preempt_grace: Option<PreemptGrace>,
     /// The hetjob it belongs to.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub het: Option<Box<crate::Het>>,
     /// Mail not yet sent.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub letters: Vec<crate::MailEvent>,
+    pub pending_mail: Vec<crate::MailEvent>,
     /// Time limit thresholds already reported for the current attempt, as [`crate::mail_types`]
     /// bits.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub marks_told: u16,
+    pub time_limit_mail_sent: u16,
     /// Its burst buffer.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub burst: Option<Box<crate::Burst>>,
@@ -482,7 +483,7 @@ impl Job {
     /// When the deadline ends the job. A pending job ends as soon as it cannot finish in time.
     pub fn deadline_due(&self) -> Option<Time> {
         let deadline = self.spec.deadline.filter(|_| !self.flags.has(JobFlags::REVOKED))?;
-        if self.allocation.is_some() && self.spec.requests.has::<annotation::PendingDeadline>() {
+        if self.allocation.is_some() && self.spec.requests.details.has_pending_deadline {
             return None;
         }
         match self.base {

@@ -2,13 +2,13 @@
 
 use flurm_base::Time;
 
-use crate::{Cluster, Constraint, Job, NodeName, Start, annotation};
+use crate::{Cluster, Constraint, Job, NodeName, Start};
 
 impl Job {
     /// Whether the job had its preferred features when it started, from cluster version 22.
     pub(crate) fn preference_at_start(&self) -> Option<bool> {
         self.allocation.as_ref()?;
-        self.spec.requests.get::<annotation::PreferenceMet>()
+        self.spec.requests.details.preference_met
     }
 }
 
@@ -24,7 +24,7 @@ impl Cluster {
         let job = &self.jobs[&start.job];
         if job.spec.requests.prefer.is_some() {
             let is_met = self.are_preferred(job, start.placements.iter().map(|part| &part.node));
-            self.set_annotation::<annotation::PreferenceMet>(at, start.job, is_met);
+            self.change_details(at, start.job, |it| it.set_preference_met(Some(is_met)));
         }
     }
 

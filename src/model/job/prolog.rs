@@ -7,10 +7,9 @@
 use flurm_base::{AttemptId, JobId};
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Cluster, Event, Job, JobBase, JobFlags, NodeAllocationState, NodeName, Order, ProgramRules,
-    Reason, Reply,
+    CLUSTER_VERSION_DETAILS, Cluster, Event, Job, JobBase, JobFlags, NodeAllocationState, NodeName,
+    Order, ProgramRules, Reason, Reply,
 };
 
 /// `PrologFlags` (slurm.h, `PROLOG_FLAG_*`).
@@ -31,12 +30,6 @@ pub mod prolog_flags {
     pub const FORCE_REQUEUE: u16 = 1 << 6;
     /// Prologs and epilogs run inside the job's container.
     pub const RUN_IN_JOB: u16 = 1 << 7;
-    pub use flurm_base::slurm::spare_bits::{
-        IGNORE_PREFER_VALIDATION, REMOTE_FUZZY_MATCH, RETRY_ELSEWHERE,
-    };
-    /// The bits that come from other keys than `PrologFlags`.
-    pub const SCHEDULER_PARAMETERS: u16 =
-        RETRY_ELSEWHERE | IGNORE_PREFER_VALIDATION | REMOTE_FUZZY_MATCH;
 }
 use prolog_flags as flags;
 
@@ -139,7 +132,7 @@ impl Cluster {
 mod tests {
     use super::*;
     use crate::test_support::{Fixture, config, name, spec};
-    use crate::{Addition, ClusterAct, Command, JobSpec, SettingDetails, Size};
+    use crate::{JobSpec, Operation, SettingDetails, Size};
 
     fn fixture(flags: u16) -> Fixture {
         let mut fixture = Fixture::new(2);
@@ -156,7 +149,9 @@ mod tests {
 
     fn ready(fixture: &mut Fixture, job: JobId, node: &str, errno: u32) -> Reply {
         let (at, attempt) = (fixture.now, fixture.attempt(job));
-        fixture.apply(&Command::NodePrepared { at, job, attempt, node: name(node), errno }).reply
+        fixture
+            .apply(&Operation::NodePrepared { job, attempt, node: name(node), errno }.at(at))
+            .reply
     }
 
     #[test]
@@ -231,11 +226,8 @@ mod tests {
     fn no_job_starts_on_a_node_that_runs_an_epilog() {
         for has_epilog in [false, true] {
             let mut fixture = fixture(0);
-            let command = Command::OfCluster { at: fixture.now, act: ClusterAct::PurgeExpired };
-            fixture.apply(
-                &command
-                    .with(Addition::Settings(SettingDetails { has_epilog, ..Default::default() })),
-            );
+            let details = Box::new(SettingDetails { has_epilog, ..Default::default() });
+            fixture.apply(&Operation::ReplaceSettingDetails { details }.at(fixture.now));
             let (first, second) = (fixture.runs("n1"), fixture.submits());
             fixture.ends(first, "n1", 0);
             let start = fixture.start_of(second, &["n1"]);

@@ -5,9 +5,8 @@
 use flurm_base::{JobId, RequestKey};
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::encoding::sentinels::NOT_ACCRUING;
-use crate::{Cluster, Errno, JobBase, JobSpec, Reason, Refusal, annotation};
+use crate::sentinels::NOT_ACCRUING;
+use crate::{CLUSTER_VERSION_DETAILS, Cluster, Errno, JobBase, JobSpec, Reason, Refusal};
 
 /// The errors of node selection. Any other refusal precedes the job's record.
 pub(crate) const ERRNOS: [Errno; 3] = [
@@ -21,13 +20,13 @@ impl JobSpec {
     /// that refusal is one that does.
     pub fn reject(&mut self, refusal: &Refusal) -> bool {
         let is_recorded = ERRNOS.contains(&refusal.errno);
-        self.requests.set::<annotation::Rejection>(is_recorded.then(|| refusal.clone()));
+        self.requests.details.set_rejection(is_recorded.then(|| refusal.clone().into()));
         is_recorded
     }
 
     /// The refusal given to [`Self::reject`].
     pub fn rejection(&self) -> Option<Refusal> {
-        self.requests.get::<annotation::Rejection>()
+        self.requests.details.rejection.as_deref().cloned()
     }
 }
 
@@ -64,9 +63,9 @@ impl Cluster {
             job.accrue = None;
             // Slurm selects no nodes for an immediate job that is not the first.
             if job.spec.immediate && job.reason == Reason::Priority {
-                job.spec_mut().requests.mark::<annotation::Unselected>(true);
+                job.details_mut().set_unselected(true);
                 if is_current {
-                    job.remove_annotation::<annotation::LastTried>();
+                    job.details_mut().set_last_tried(None);
                     job.accrue = accrues_always.then_some(NOT_ACCRUING);
                 }
             }

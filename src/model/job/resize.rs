@@ -3,10 +3,10 @@
 use flurm_base::JobId;
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::{end_shares, open_nodes};
 use crate::{
-    Actor, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName, Refusal, annotation,
+    Actor, CLUSTER_VERSION_DETAILS, Cluster, Errno, Event, Job, JobBase, JobChanges, NodeName,
+    Refusal,
 };
 
 /// The nodes that an update releases from a running job (`_update_job`, `permit_job_shrink`).
@@ -46,7 +46,7 @@ impl Job {
     pub(crate) fn requests_its_allocation(&self) -> bool {
         self.resized.is_some()
             && self.allocation.is_some()
-            && !self.spec.requests.has::<annotation::KeptRequest>()
+            && !self.spec.requests.details.has_kept_request
     }
 }
 
@@ -83,7 +83,7 @@ impl Cluster {
             let has_shrunk = self.jobs[&id].requests_its_allocation();
             self.shrink_job(cx, id, &gone);
             if changes.nodes.is_none() && !has_shrunk {
-                self.set_annotation::<annotation::KeptRequest>(cx.at, id, ());
+                self.change_details(cx.at, id, |it| it.set_kept_request(true));
             }
         }
         Ok(reply)
@@ -111,8 +111,8 @@ impl Cluster {
             job.unready.retain(|unready| !nodes.contains(unready));
             job.update_prolog_reason(rules);
             job.resized = Some(at);
-            job.remove_annotation::<annotation::KeptRequest>();
-            job.remove_annotation::<annotation::FixedBilling>();
+            job.details_mut().set_kept_request(false);
+            job.details_mut().set_fixed_billing(None);
         });
         self.charge_layers(id);
         self.orphan_unconfirmed(cx, id, &open);

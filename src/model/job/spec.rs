@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use flurm_base::slurm::spare_bits::NODES_ARE_CANDIDATES;
 use flurm_base::slurm::{CORE_SPEC_THREADS, job_flags};
 use flurm_base::{Shared, Span, Time};
 use serde::{Deserialize, Serialize};
@@ -216,6 +215,7 @@ pub fn cpus_with_memory(cpus: u32, cpus_per_core: u32, threads_used: Option<u32>
 
 /// Requests that are kept and shown as the user wrote them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Requests {
     /// `--licenses`.
     pub licenses: Option<String>,
@@ -308,10 +308,30 @@ pub struct Requests {
     /// All reservations of a `--reservation` list of several, or the one that attracted the job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reservations_any: Vec<String>,
-    /// [`Batch::spank_environment`] of a job without a script, and any job's
-    /// [annotations](crate::Annotation). Read it with [`JobSpec::spank_variables`].
+    /// [`Batch::spank_environment`] of a job without a script. Read it with
+    /// [`JobSpec::spank_variables`].
     #[serde(deserialize_with = "crate::codec::since::<15, _, _>")]
     pub spank_environment: Vec<String>,
+    /// The rarer options, and what the controller has worked out.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub details: crate::RequestDetails,
+    /// An operator has assigned the QOS.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub is_qos_granted: bool,
+    /// A `--nodelist` longer than the minimum node count names candidates, as for clients since 23.02.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub are_nodes_candidates: bool,
+    /// The client that waits for the allocation belongs to another cluster.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub has_remote_client: bool,
+    /// A memory limit has raised the CPUs per node. Only set in a copy for the selection of nodes.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub are_cpus_raised: bool,
 }
 
 /// The X11 display of a job's client.
@@ -441,7 +461,7 @@ pub struct JobSpec {
 impl JobSpec {
     /// Whether the job gets some of [`JobSpec::nodes_required`] and no other node, instead of all.
     pub fn chooses_among_nodes(&self) -> bool {
-        self.requests.bitflags & NODES_ARE_CANDIDATES != 0
+        self.requests.are_nodes_candidates
             && self.nodes_required.len() > self.size.nodes_min as usize
     }
 

@@ -5,17 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::{BitSet, JobId, Time, planted};
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::priority::gang::Preempted;
 use crate::resources::cores::CoreRequest;
 use crate::shape::{allocation, request};
 use crate::{
-    Allocation, AvailabilityMap, BurstStage, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES,
-    Chosen, Cluster, Constraint, CoreMap, Cores, Event, GresGrant, GresHeld, GresPart, GresRequest,
-    Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit, Memory, Node, NodeAllocation,
-    NodeAllocationState, NodeAvailability, NodeBounds, NodeConf, NodeName, NodeRoom, NodeUse,
-    PartitionConf, PartitionName, Placement, PreemptType, ProgramRules, Reason, Reply, Start,
-    StartRefusal, annotation, compat_rules,
+    Allocation, AvailabilityMap, BurstStage, CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS,
+    CLUSTER_VERSION_SHAPES, Chosen, Cluster, Constraint, CoreMap, Cores, Event, GresGrant,
+    GresHeld, GresPart, GresRequest, Hold, Job, JobBase, JobFlags, JobSpec, Launch, Layout, Limit,
+    Memory, Node, NodeAllocation, NodeAllocationState, NodeAvailability, NodeBounds, NodeConf,
+    NodeName, NodeRoom, NodeUse, PartitionConf, PartitionName, Placement, PreemptType,
+    ProgramRules, Reason, Reply, Start, StartRefusal, legacy,
 };
 
 /// The circumstances of one node that affect a starting job.
@@ -50,8 +49,9 @@ impl Cluster {
         starts: &[Start],
         selected: &[Vec<Chosen>],
         reasons: &[(JobId, Reason)],
+        submission: Option<flurm_base::RequestKey>,
     ) -> Reply {
-        if let Some(crate::Addition::Submission(key)) = cx.addition
+        if let Some(key) = &submission
             && starts.iter().any(|start| self.submitted(key) != Some(start.job))
             && !flurm_base::planted::is("model_starts_another_submission")
         {
@@ -161,7 +161,7 @@ impl Cluster {
         selected: &[Chosen],
     ) -> Result<(), StartRefusal> {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::check_start(self, at, start, selected);
+            return legacy::rules::check_start(self, at, start, selected);
         }
         let (job, conf) = self.startable(at, start)?;
         if self.access_error(&job.spec, conf, job.spec.uid).is_some() {
@@ -462,7 +462,7 @@ impl Cluster {
     /// Selects a job's cores and devices on one node; `None` if the free ones do not suffice.
     fn choose(&self, job: &Job, part: &Placement, context: &NodeContext<'_>) -> Option<Chosen> {
         if self.version() < CLUSTER_VERSION_SHAPES {
-            return compat_rules::choose(self, job, part, context);
+            return legacy::rules::choose(self, job, part, context);
         }
         if part.whole_node {
             return Some(Chosen {
@@ -591,7 +591,7 @@ impl Cluster {
     /// As in Slurm, a deadline ends only a job that has no allocation.
     pub(super) fn limit_deadline_to_queue(&mut self, at: Time, id: JobId) {
         if self.jobs[&id].spec.deadline.is_some() {
-            self.set_annotation::<annotation::PendingDeadline>(at, id, ());
+            self.change_details(at, id, |it| it.set_pending_deadline(true));
         }
     }
 
@@ -609,7 +609,7 @@ impl Cluster {
     /// Allocates resources to a job. The start must have passed `check_start`.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>, start: &Start, selected: &[Chosen]) {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::start(self, cx, start, selected);
+            return legacy::rules::start(self, cx, start, selected);
         }
         let at = cx.at;
         self.change_features(cx, start);
@@ -713,7 +713,7 @@ impl Job {
         self.depends = None;
         self.failed_node = None;
         self.warned = false;
-        self.marks_told = 0;
+        self.time_limit_mail_sent = 0;
         self.launch = if self.is_batch() { Launch::Needed { since: at } } else { Launch::None };
         self.queue_node_prologs(grant.programs);
     }

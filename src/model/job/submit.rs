@@ -11,7 +11,7 @@ use crate::shape::request::{self, flags::SPREAD_JOB};
 use crate::{
     Actor, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, EnforcePartLimits, Errno,
     Event, Hold, Job, JobArray, JobBase, JobFlags, JobSpec, Launch, Limit, NodeName, Partition,
-    PartitionName, Reason, Refusal, Reply, compat_rules,
+    PartitionName, Reason, Refusal, Reply, legacy,
 };
 
 /// Maximum request keys kept for deduplication; the oldest are evicted first.
@@ -35,18 +35,8 @@ impl JobSpec {
 }
 
 impl Cluster {
-    pub(crate) fn submit(
-        &mut self,
-        cx: &mut Context<'_>,
-        key: Option<RequestKey>,
-        by: Actor,
-        spec: &JobSpec,
-    ) -> Outcome {
-        self.submit_to(cx, key, by, spec, None)
-    }
-
     /// Submits a job that may name the clusters of the federation that may run it.
-    pub(crate) fn submit_to(
+    pub(crate) fn submit(
         &mut self,
         cx: &mut Context<'_>,
         key: Option<RequestKey>,
@@ -94,7 +84,7 @@ impl Cluster {
         Ok(Reply::Submitted { job: id, attempt, repeated: false })
     }
 
-    /// Dry run of [`crate::Command::Submit`]: returns the spec with defaults resolved.
+    /// Dry run of [`crate::Operation::Submit`]: returns the spec with defaults resolved.
     ///
     /// # Errors
     /// The refusal that the submission would get.
@@ -187,7 +177,7 @@ impl Cluster {
             end: None,
             suspend: None,
             preempt: None,
-            making_room: None,
+            preempt_grace: None,
             leaves_by: None,
             last_sched: None,
             allocation: None,
@@ -206,8 +196,8 @@ impl Cluster {
             suspension: None,
             licenses: Vec::new(),
             het: None,
-            letters: Vec::new(),
-            marks_told: 0,
+            pending_mail: Vec::new(),
+            time_limit_mail_sent: 0,
             burst: self.burst_for(at, &spec).map(Box::new),
             programs: crate::ProgramsDue::default(),
             unready: Vec::new(),
@@ -281,7 +271,7 @@ impl Cluster {
         spec.partitions = names.to_vec();
         self.resolve_association(&mut spec, names, false)?;
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::resolve_spec(self, at, spec, &partitions);
+            return legacy::rules::resolve_spec(self, at, spec, &partitions);
         }
         let first = &partitions[0].conf;
         // The leader has checked the sender.
@@ -342,7 +332,7 @@ impl Cluster {
     /// If those counts contradict the request, or the cluster version cannot run it.
     pub fn complete_request(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         if self.version() < CLUSTER_VERSION_SHAPES {
-            return compat_rules::complete_request(self, spec);
+            return legacy::rules::complete_request(self, spec);
         }
 
         let names = self.partitions_for(spec)?;

@@ -4,8 +4,8 @@ use flurm_base::{JobId, RequestKey, Time};
 
 use crate::test_support::{ALICE, Fixture, NODE_CPUS, ROOT, config, name, refused, spec};
 use crate::{
-    Command, EnforcePartLimits, Errno, Event, Hold, JobBase, JobChanges, JobSpec, Launch, Limit,
-    NodeFlags, PartitionName, Placement, PriorityChange, Reason, Refusal, Reply, RequeueFlags,
+    EnforcePartLimits, Errno, Event, Hold, JobBase, JobChanges, JobSpec, Launch, Limit, NodeFlags,
+    Operation, PartitionName, Placement, PriorityChange, Reason, Refusal, Reply, RequeueFlags,
     Size, StartRefusal,
 };
 
@@ -62,7 +62,7 @@ fn a_repeated_submission_is_the_same_job() {
     let first = fixture.submit_with(key, ALICE, spec()).expect("accepted");
     fixture.passes(60);
     let (at, by) = (fixture.now, ALICE);
-    let again = Command::Submit { at, key, by, spec: Box::new(spec()) };
+    let again = Operation::submit(key, by, Box::new(spec())).at(at);
     let attempt = fixture.attempt(first);
     let reply = fixture.apply(&again).reply;
     assert_eq!(reply, Reply::Submitted { job: first, attempt, repeated: true });
@@ -77,10 +77,10 @@ fn a_request_key_expires_after_an_hour() {
     let key = RequestKey([7; 16]);
     fixture.submit_with(Some(key), ALICE, spec()).expect("accepted");
     fixture.passes(3_599);
-    fixture.apply(&Command::Purge { at: fixture.now });
+    fixture.apply(&Operation::Purge.at(fixture.now));
     assert_eq!(fixture.cluster.submitted(&key), Some(JobId(1)));
     fixture.passes(1);
-    fixture.apply(&Command::Purge { at: fixture.now });
+    fixture.apply(&Operation::Purge.at(fixture.now));
     assert_eq!(fixture.cluster.submitted(&key), None);
 }
 
@@ -151,7 +151,7 @@ fn job_ids_wrap_and_skip_those_in_use() {
     let jobs: Vec<JobId> = (0..3).map(|_| fixture.submits()).collect();
     fixture.cancels(jobs[1], ALICE);
     fixture.passes(300);
-    fixture.apply(&Command::Purge { at: fixture.now });
+    fixture.apply(&Operation::Purge.at(fixture.now));
     assert_eq!(fixture.try_submit(spec()), Ok(JobId(2)));
     assert_eq!(errno(fixture.try_submit(spec())), Errno::MaxJobCount);
 }
@@ -279,7 +279,7 @@ fn a_repeated_or_late_report_changes_nothing() {
     fixture.starts(job, &["n2"]);
     fixture.launches(job, "n2");
     assert!(fixture.attempt(job) > first);
-    let reply = fixture.apply(&Command::BatchComplete { at: fixture.now, end: late }).reply;
+    let reply = fixture.apply(&Operation::batch_complete(late).at(fixture.now)).reply;
     assert_eq!(reply, Reply::Stale);
     assert_eq!(fixture.epilog_of(job, first, "n1").reply, Reply::Stale);
     assert_eq!(fixture.epilog_of(job, first, "n2").reply, Reply::Stale);
@@ -294,11 +294,11 @@ fn a_report_for_a_purged_job_is_stale() {
     fixture.ends(job, "n1", 0);
     fixture.epilog(job, "n1");
     fixture.passes(299);
-    assert!(fixture.apply(&Command::Purge { at: fixture.now }).events.is_empty());
+    assert!(fixture.apply(&Operation::Purge.at(fixture.now)).events.is_empty());
     fixture.passes(1);
-    let events = fixture.apply(&Command::Purge { at: fixture.now }).events;
+    let events = fixture.apply(&Operation::Purge.at(fixture.now)).events;
     assert_eq!(events, [Event::JobPurged(job)]);
-    assert_eq!(fixture.apply(&Command::BatchComplete { at: fixture.now, end }).reply, Reply::Stale);
+    assert_eq!(fixture.apply(&Operation::batch_complete(end).at(fixture.now)).reply, Reply::Stale);
     assert_eq!(fixture.epilog_of(job, attempt, "n1").reply, Reply::Stale);
 }
 
@@ -310,7 +310,7 @@ fn a_time_limit_ends_a_job_when_it_is_reached_and_not_before() {
     fixture.passes(3_599);
     let limit = |fixture: &mut Fixture| {
         let at = fixture.now;
-        fixture.apply(&Command::TimeLimitReached { at, job, attempt }).reply
+        fixture.apply(&Operation::TimeLimitReached { job, attempt }.at(at)).reply
     };
     assert_eq!(limit(&mut fixture), Reply::Stale);
     fixture.passes(1);
@@ -365,11 +365,11 @@ fn cancelling_before_the_launch_is_confirmed_still_asks_the_node() {
 fn a_signal_is_an_order_until_it_is_delivered() {
     let mut fixture = Fixture::new(1);
     let job = fixture.runs("n1");
-    let kill = |signal| Command::Kill { at: Time(0), job, by: ALICE, signal, flags: 0 };
+    let kill = |signal| Operation::Kill { job, by: ALICE, signal, flags: 0 }.at(Time(0));
     assert_eq!(fixture.apply(&kill(10)).reply, Reply::Done);
     assert_eq!(fixture.orders(), ["signal 1 10"]);
     let attempt = fixture.attempt(job);
-    let delivered = Command::SignalDelivered { job, attempt, sequence: 0 };
+    let delivered = Operation::SignalDelivered { job, attempt, sequence: 0 }.at(Time(0));
     assert_eq!(fixture.apply(&delivered).reply, Reply::Done);
     assert_eq!(fixture.apply(&delivered).reply, Reply::Stale);
     assert_eq!(fixture.orders(), [""; 0]);
@@ -430,7 +430,7 @@ fn a_job_requeued_with_a_hold_waits_for_its_release() {
     let mut fixture = Fixture::new(1);
     let job = fixture.runs("n1");
     let flags = RequeueFlags { hold: true, ..RequeueFlags::default() };
-    fixture.apply(&Command::Requeue { at: fixture.now, job, by: ALICE, flags });
+    fixture.apply(&Operation::Requeue { job, by: ALICE, flags }.at(fixture.now));
     fixture.epilog(job, "n1");
     assert_eq!(fixture.state(job), "Pending");
     let held = fixture.job(job);
@@ -518,7 +518,7 @@ fn a_failed_prolog_drains_the_node_and_holds_the_job() {
     let job = fixture.submits();
     fixture.starts(job, &["n1"]);
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    let failed = |errno| Command::LaunchFailed { at, job, attempt, node: name("n1"), errno };
+    let failed = |errno| Operation::LaunchFailed { job, attempt, node: name("n1"), errno }.at(at);
     assert_eq!(fixture.apply(&failed(4022)).reply, Reply::Done);
     assert_eq!(fixture.state(job), "Pending+COMPLETING");
     assert_eq!(fixture.orders(), ["terminate 1 n1 Killed"], "a late launch must be refused there");
@@ -538,7 +538,9 @@ fn a_job_whose_launches_keep_failing_is_held() {
         let node = format!("n{number}");
         fixture.starts(job, &[&node]);
         let (at, attempt) = (fixture.now, fixture.attempt(job));
-        fixture.apply(&Command::LaunchFailed { at, job, attempt, node: name(&node), errno: 4010 });
+        fixture.apply(
+            &Operation::LaunchFailed { job, attempt, node: name(&node), errno: 4010 }.at(at),
+        );
         fixture.epilog(job, &node);
     }
     assert_eq!(fixture.job(job).reason, Reason::MaxRequeue);
@@ -552,7 +554,7 @@ fn a_launch_that_came_too_late_is_not_the_nodes_fault() {
     let job = fixture.submits();
     fixture.starts(job, &["n1"]);
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    fixture.apply(&Command::LaunchFailed { at, job, attempt, node: name("n1"), errno: 4008 });
+    fixture.apply(&Operation::LaunchFailed { job, attempt, node: name("n1"), errno: 4008 }.at(at));
     assert!(!fixture.cluster.node("n1").expect("exists").flags.has(NodeFlags::DRAIN));
     fixture.epilog(job, "n1");
     assert_eq!(fixture.state(job), "Pending");
@@ -624,7 +626,7 @@ fn a_job_that_cannot_end_before_its_deadline_is_ended() {
     fixture.passes(100);
     let late = |fixture: &mut Fixture| {
         let at = fixture.now;
-        fixture.apply(&Command::TimeLimitReached { at, job, attempt }).reply
+        fixture.apply(&Operation::TimeLimitReached { job, attempt }.at(at)).reply
     };
     assert_eq!(late(&mut fixture), Reply::Stale, "it could end just in time");
     fixture.passes(1);
@@ -657,7 +659,7 @@ fn a_running_job_ends_at_its_deadline_before_version_22() {
         assert_eq!(fixture.cluster.time_limit_next(), deadline.filter(|_| ends));
         fixture.passes(3_700);
         let (at, attempt) = (fixture.now, fixture.attempt(job));
-        fixture.apply(&Command::TimeLimitReached { at, job, attempt });
+        fixture.apply(&Operation::TimeLimitReached { job, attempt }.at(at));
         assert_eq!(fixture.state(job), if ends { "Deadline+COMPLETING" } else { "Running" });
     }
 }
@@ -672,10 +674,10 @@ fn a_job_is_warned_of_its_end_once_in_each_attempt() {
         fixture.launches(job, "n1");
         let (attempt, due) = (fixture.attempt(job), fixture.now + flurm_base::Span::secs(3_540));
         assert_eq!(fixture.cluster.warning_next(), Some(due));
-        let early = Command::Warn { at: fixture.now, job, attempt };
+        let early = Operation::Warn { job, attempt }.at(fixture.now);
         assert_eq!(fixture.apply(&early).reply, Reply::Stale);
         fixture.passes(3_540);
-        let warn = Command::Warn { at: fixture.now, job, attempt };
+        let warn = Operation::Warn { job, attempt }.at(fixture.now);
         assert_eq!(fixture.apply(&warn).reply, Reply::Done);
         assert_eq!(fixture.orders(), ["signal 1 18", "signal 1 10"]);
         assert_eq!(fixture.apply(&warn).reply, Reply::Stale);
@@ -727,16 +729,16 @@ fn the_oldest_request_keys_go_when_there_are_too_many() {
         }
         let key = Some(key(number));
         let spec = Box::new(JobSpec::default());
-        fixture.cluster.apply(&Command::Submit { at, key, by: ALICE, spec });
+        fixture.cluster.apply(&Operation::submit(key, ALICE, spec).at(at));
     }
     assert_eq!(fixture.cluster.submitted(&key(0)), None);
     assert_eq!(fixture.cluster.submitted(&key(1)), Some(JobId(2)));
     // From cluster version 21, a key outlasts the retries of its request.
     let act = crate::ClusterAct::Finalize(crate::FORMAT_VERSION);
-    fixture.cluster.apply(&Command::OfCluster { at: fixture.now, act });
+    fixture.cluster.apply(&Operation::OfCluster { act }.at(fixture.now));
     for (number, age, is_kept) in [(usize::MAX, 29, true), (usize::MAX - 1, 31, false)] {
         let (at, spec) = (fixture.now + flurm_base::Span::secs(age), Box::default());
-        fixture.cluster.apply(&Command::Submit { at, key: Some(key(number)), by: ALICE, spec });
+        fixture.cluster.apply(&Operation::submit(Some(key(number)), ALICE, spec).at(at));
         assert_eq!(fixture.cluster.submitted(&key(1)).is_some(), is_kept);
     }
     assert_eq!(fixture.cluster.check(), Ok(()));

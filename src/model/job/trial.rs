@@ -7,12 +7,11 @@ use std::borrow::Cow;
 
 use flurm_base::Time;
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags::MAINT;
 use crate::reservation_flags::{ALL_NODES, FLEX};
 use crate::{
-    Cluster, Constraint, EnforcePartLimits, Errno, JobSpec, Limit, LimitUsage, Node, PartitionConf,
-    PartitionName, Reason, Refusal, Reservation, Sharing,
+    CLUSTER_VERSION_DETAILS, Cluster, Constraint, EnforcePartLimits, Errno, JobSpec, Limit,
+    LimitUsage, Node, PartitionConf, PartitionName, Reason, Refusal, Reservation, Sharing,
 };
 
 /// Running jobs and associations up to which the test of a feasible job sums their usage.
@@ -23,7 +22,6 @@ pub(crate) type Select<'s> = &'s dyn Fn(&JobSpec, &PartitionConf) -> Result<usiz
 
 /// The result of [`Cluster::test_submission`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Trial {
     /// Why the job has to wait, which is [`Reason::None`] if it found nodes; or its refusal.
     pub verdict: Result<Reason, Refusal>,

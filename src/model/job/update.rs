@@ -11,8 +11,8 @@ use crate::job::lifecycle::hold_for;
 use crate::job::submit::check_shape;
 use crate::{
     Actor, CLUSTER_VERSION_SHAPES, Cluster, Errno, Event, GresRequest, Hold, Job, JobBase,
-    JobChanges, JobFlags, JobSpec, Limit, PriorityChange, QOS_GRANTED, Reason, Refusal, Reply,
-    Requests, TresChanges, annotation,
+    JobChanges, JobFlags, JobSpec, Limit, PriorityChange, Reason, Refusal, Reply, Requests,
+    TresChanges,
 };
 
 impl Cluster {
@@ -32,7 +32,7 @@ impl Cluster {
         }
         self.record_request(job, &mut spec, changes);
         if changes.time_limit == Some(Limit::Unlimited) {
-            spec.requests.set::<annotation::EndOffset>(None);
+            spec.requests.details.set_end_offset(None);
         }
         changes.end.into_iter().for_each(|end| job.move_end(&mut spec, end));
         let (spec, before) = (self.checked_spec(job, by, changes, spec)?, Arc::clone(&job.spec));
@@ -121,9 +121,8 @@ impl Cluster {
             self.check_gres_types(&spec)?;
         }
         if changes.qos.is_some() && self.settings.accounting.is_current() {
-            let keeps = spec.qos == job.spec.qos && spec.requests.bitflags & QOS_GRANTED != 0;
-            spec.requests.bitflags &= !QOS_GRANTED;
-            spec.requests.bitflags |= if by.privileged || keeps { QOS_GRANTED } else { 0 };
+            let keeps = spec.qos == job.spec.qos && spec.requests.is_qos_granted;
+            spec.requests.is_qos_granted = by.privileged || keeps;
         }
         Ok(spec)
     }

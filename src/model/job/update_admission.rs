@@ -1,7 +1,7 @@
 //! The parts of an update that the rules for a submission read.
 
 use crate::job::update::changed_spec;
-use crate::{Errno, Job, JobBase, JobChanges, JobSpec, TresChanges};
+use crate::{Errno, Job, JobChanges, JobSpec, TresChanges};
 
 impl JobChanges {
     /// Whether the account, QOS or partition changes.
@@ -50,12 +50,6 @@ impl Job {
     pub fn updated_spec(&self, changes: &JobChanges) -> JobSpec {
         let partitions = changes.partitions.as_ref().unwrap_or(&self.partitions).clone();
         JobSpec { partitions, ..changed_spec(self, changes) }
-    }
-
-    /// Whether the job has nodes and the update changes no resource but their number or names.
-    pub fn only_shrinks(&self, changes: &JobChanges) -> bool {
-        let others = JobChanges { nodes: None, nodes_required: None, ..changes.clone() };
-        matches!(self.base, JobBase::Running | JobBase::Suspended) && !others.changes_resources()
     }
 
     /// The error for an update that only a pending job accepts.

@@ -3,10 +3,9 @@
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, Job, JobBase, JobChanges, Limit,
-    PriorityCalculator, PriorityChange, Reason, Reply, compat_rules,
+    Actor, CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Hold, Job,
+    JobBase, JobChanges, Limit, PriorityCalculator, PriorityChange, Reason, Reply, legacy,
 };
 
 impl Cluster {
@@ -19,7 +18,7 @@ impl Cluster {
         changes: &JobChanges,
     ) -> Outcome {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::update_job(self, cx, id, by, changes);
+            return legacy::rules::update_job(self, cx, id, by, changes);
         }
         let (at, job) = (cx.at, self.find_job(id)?);
         if let (Some(most), true) = (changes.array_running_max, job.base.is_terminal()) {

@@ -5,10 +5,9 @@
 
 use flurm_base::Time;
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Actor, Cluster, Errno, Hold, Job, JobBase, JobChanges, Limit, PriorityCalculator,
-    PriorityChange, Reason, Refusal, TresChanges, prolog_flags,
+    Actor, CLUSTER_VERSION_DETAILS, Cluster, Errno, Hold, Job, JobBase, JobChanges, Limit,
+    PriorityCalculator, PriorityChange, Reason, Refusal, TresChanges, prolog_flags,
 };
 
 /// Returns the first error whose condition holds.
@@ -125,7 +124,8 @@ impl Cluster {
         job: &Job,
         changes: &JobChanges,
     ) -> Result<(), Refusal> {
-        let (is_pending, is_preempted) = (job.base == JobBase::Pending, job.making_room.is_some());
+        let (is_pending, is_preempted) =
+            (job.base == JobBase::Pending, job.preempt_grace.is_some());
         let limit = changes.time_limit.unwrap_or(job.time_limit);
         let partition = changes.partitions.iter().flatten().last().unwrap_or(job.last_tried().0);
         let fits = self.partition(partition).is_some_and(|it| it.conf.time_max.allows(limit));

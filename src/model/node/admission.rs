@@ -4,11 +4,10 @@ use flurm_base::JobId;
 use flurm_base::Time;
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::node::lifecycle::{NOT_RESPONDING, REBOOTED};
 use crate::{
-    Cluster, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeName, ReturnToService,
-    compat_rules, extension, next_states, reservation_flags,
+    CLUSTER_VERSION_DETAILS, Cluster, Node, NodeBase, NodeConf, NodeFacts, NodeFlags, NodeName,
+    ReturnToService, legacy, next_states, reservation_flags,
 };
 use crate::{Job, JobBase, Launch};
 
@@ -22,7 +21,7 @@ impl Cluster {
         rebooted: bool,
     ) {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::admit_node(self, cx, name, facts, rebooted);
+            return legacy::rules::admit_node(self, cx, name, facts, rebooted);
         }
         let (at, uid, node) = (cx.at, self.settings.slurm_uid, &self.nodes[name]);
         let (was_booting, was_rebooting) =
@@ -158,7 +157,8 @@ impl Cluster {
     fn memory_percent(&self, conf: &NodeConf) -> u128 {
         let is_cloud = conf.initial == crate::InitialState::Cloud
             && self.version() >= crate::CLUSTER_VERSION_FABRIC;
-        let configured = self.applied_setting::<extension::MemoryPercent>();
+        let configured =
+            self.settings.node_memory_percent.filter(|_| crate::legacy::rules::heeds_fabric(self));
         configured.unwrap_or(if is_cloud { 90 } else { 100 }).into()
     }
 }

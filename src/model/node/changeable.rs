@@ -10,13 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Context;
 use crate::{
-    Addition, Cluster, Constraint, Features, Job, JobSpec, Node, NodeBase, NodeFlags, NodeName,
-    Start,
+    Cluster, Constraint, Features, Job, JobSpec, Node, NodeBase, NodeFlags, NodeName, Start,
 };
 
 /// The changeable features in a registration. Stored: append fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ReportedFeatures {
     /// Those that the node has a helper for.
     pub available: Vec<String>,
@@ -181,22 +179,28 @@ impl Cluster {
     }
 
     /// Whether a registration without a reboot completes the ordered change.
-    pub(super) fn completes_rebootless_change(&self, cx: &Context<'_>, name: &NodeName) -> bool {
-        let Some(Addition::Features(reported)) = cx.addition else { return false };
+    pub(super) fn completes_rebootless_change(
+        &self,
+        name: &NodeName,
+        reported: Option<&ReportedFeatures>,
+    ) -> bool {
+        let Some(reported) = reported else { return false };
         let is_reported = |name: &String| reported.active.contains(name);
         self.ordered_features(name)
             .is_some_and(|(wanted, reboots)| !reboots && wanted.iter().all(is_reported))
     }
 
     /// Records the features of a registration, and continues or ends a change.
-    pub(super) fn record_features(&mut self, cx: &mut Context<'_>, name: &NodeName) {
+    pub(super) fn record_features(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &NodeName,
+        reported: Option<&ReportedFeatures>,
+    ) {
         if self.setting_details.helpers.is_none() || !self.nodes.contains_key(name) {
             return;
         }
-        let mut reported = match cx.addition {
-            Some(Addition::Features(reported)) => reported.clone(),
-            _ => ReportedFeatures::default(),
-        };
+        let mut reported = reported.cloned().unwrap_or_default();
         let before = self.node_details.get(name).map(|it| it.features.clone()).unwrap_or_default();
         let (wanted, at, uid) = (before.current.active, cx.at, self.settings.slurm_uid);
         let has_all = wanted.iter().all(|it| reported.active.contains(it));

@@ -1,4 +1,4 @@
-//! The settings and state of nodes that are newer than [`Node`], which is released and gains no field.
+//! The settings and state that few nodes have, which are kept beside their [`Node`].
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,6 @@ use crate::{Cluster, Errno, Limit, Node, NodeBase, NodeFlags, NodeName, Refusal,
 
 /// What the definition of a dynamic node has beyond [`crate::NodeConf`]. Stored: append fields.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NodeSettings {
     /// `State=EXTERNAL`.
     pub is_external: bool,

@@ -9,14 +9,19 @@ use std::sync::Arc;
 use flurm_base::Hostlist;
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::config::configure::new_node;
 use crate::{
-    Cluster, Errno, Event, Node, NodeConf, NodeFlags, NodeName, PartitionConf, Refusal, Reply,
+    CLUSTER_VERSION_DETAILS, Cluster, Errno, Event, Node, NodeConf, NodeFlags, NodeName,
+    PartitionConf, Refusal, Reply,
 };
 
 impl Cluster {
-    pub(crate) fn create_nodes(&mut self, cx: &mut Context<'_>, confs: &[NodeConf]) -> Outcome {
+    pub(crate) fn create_nodes(
+        &mut self,
+        cx: &mut Context<'_>,
+        confs: &[NodeConf],
+        settings: crate::NodeSettings,
+    ) -> Outcome {
         let names: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
         if let Some(known) = names.iter().find(|name| self.nodes.contains_key(**name)) {
             let text = format!("node {known} already exists");
@@ -32,10 +37,6 @@ impl Cluster {
             return Err(Refusal::new(Errno::InvalidNodeCount, text));
         }
         let last = self.nodes.values().map(|node| node.index).max();
-        let settings = match cx.addition {
-            Some(crate::Addition::NodeSettings(settings)) => *settings,
-            _ => crate::NodeSettings::default(),
-        };
         for (index, conf) in (last.map_or(0, |last| last.saturating_add(1))..).zip(confs) {
             let mut node = new_node(cx.at, conf, index);
             node.flags.set(NodeFlags::DYNAMIC_NORM, true);
@@ -120,7 +121,7 @@ fn belongs(node: &Node, partition: &PartitionConf, sets: &[(String, String)]) ->
 mod tests {
     use super::*;
     use crate::test_support::{Fixture, config, facts, name};
-    use crate::{Command, InitialState};
+    use crate::{InitialState, Operation};
 
     fn creates(fixture: &mut Fixture, node: &str, features: &[&str]) -> Reply {
         let features = features.iter().map(|text| (*text).to_owned()).collect();
@@ -134,7 +135,7 @@ mod tests {
             ..NodeConf::default()
         };
         let (at, nodes) = (fixture.now, vec![conf]);
-        fixture.apply(&Command::CreateNodes { at, nodes }).reply
+        fixture.apply(&Operation::CreateNodes { nodes, settings: None }.at(at)).reply
     }
 
     fn sets(count: u32) -> crate::Config {
@@ -166,7 +167,7 @@ mod tests {
         let job = fixture.runs("d2");
         let delete = |fixture: &mut Fixture, node: &str| {
             let (at, node) = (fixture.now, name(node));
-            fixture.apply(&Command::DeleteNode { at, node }).reply
+            fixture.apply(&Operation::DeleteNode { node }.at(at)).reply
         };
         assert_eq!(delete(&mut fixture, "d2"), Reply::Refused(Errno::NodesBusy.into()));
         fixture.ends(job, "d2", 0);

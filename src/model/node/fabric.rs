@@ -7,9 +7,7 @@ use std::sync::Arc;
 use flurm_base::Hostlist;
 use flurm_conf::Geometry;
 
-use crate::{
-    Cluster, JobSpec, NodeGroups, NodeName, PartitionName, Sharing, Switch, Topology, extension,
-};
+use crate::{Cluster, JobSpec, NodeGroups, NodeName, PartitionName, Sharing, Switch, Topology};
 
 /// A switch, or a base block.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,11 +154,11 @@ impl Fabrics {
         let mut all = Self { default: prepared("", &cluster.settings.topology), ..Self::default() };
         let mut named = BTreeMap::new();
         for partition in cluster.partitions.keys() {
-            if cluster.setting::<extension::ExclusiveTopology>(partition).is_some() {
+            if cluster.has_exclusive_topology(partition) {
                 all.exclusive.insert(partition.clone());
             }
-            let name = cluster.setting::<extension::PartitionTopology>(partition);
-            let fabric = || Some(prepared(name?, &cluster.setting::<extension::Topology>(name?)??));
+            let name = cluster.partition_topology(partition);
+            let fabric = || Some(prepared(name?, cluster.settings.fabric.topology(name?)??));
             if let Some(fabric) = named.entry(name).or_insert_with(fabric) {
                 all.others.insert(partition.clone(), fabric.clone());
             }

@@ -8,7 +8,6 @@ use super::step_order::Cell;
 
 /// Adjacent nodes of one ring or torus.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeGroup {
     /// The position of the ring or torus.
     pub unit: usize,

@@ -3,14 +3,16 @@
 use flurm_base::JobId;
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, JobBase, Node, NodeFlags, NodeName, compat_rules};
+use crate::{
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, JobBase, Node, NodeFlags, NodeName,
+    legacy,
+};
 
 impl Cluster {
     /// Sets the time of a node that a job has left.
     pub(crate) fn stamp_freed_node(&mut self, cx: &mut Context<'_>, name: &NodeName) {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::stamp_node(self, cx, name);
+            return legacy::rules::stamp_node(self, cx, name);
         }
         if !self.was_stamped_at_failure(name) {
             self.stamp_if_idle(cx, name);

@@ -3,11 +3,10 @@
 use flurm_base::{AttemptId, JobId, Span, Time};
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::node::BOOT_TIME_JITTER;
 use crate::{
-    Cluster, DownCause, Event, Launch, Node, NodeAllocationState, NodeBase, NodeFacts, NodeFlags,
-    NodeName, PowerUse, Reply,
+    CLUSTER_VERSION_DETAILS, Cluster, DownCause, Event, Launch, Node, NodeAllocationState,
+    NodeBase, NodeFacts, NodeFlags, NodeName, PowerUse, Reply,
 };
 
 /// How long after a launch confirmation an older registration, which lacks the attempt, may still
@@ -25,6 +24,7 @@ impl Cluster {
         name: &NodeName,
         facts: &NodeFacts,
         running: &[(JobId, AttemptId)],
+        features: Option<&crate::ReportedFeatures>,
     ) -> Outcome {
         let node = self.find_node(name)?;
         if self.has_booted_while_powering_down(node, facts) {
@@ -36,7 +36,7 @@ impl Cluster {
             });
             return Ok(Reply::Registered { orphans: Vec::new() });
         }
-        if node.is_stale_registration(facts) && !self.completes_rebootless_change(cx, name) {
+        if node.is_stale_registration(facts) && !self.completes_rebootless_change(name, features) {
             return Ok(Reply::Registered { orphans: Vec::new() });
         }
         let awaited = NodeFlags::POWERING_UP | NodeFlags::REBOOT_ISSUED;
@@ -51,7 +51,7 @@ impl Cluster {
         };
         let orphans: Vec<_> = running.iter().copied().filter(orphan).collect();
         self.note_orphans(cx, name, &orphans);
-        self.record_features(cx, name);
+        self.record_features(cx, name, features);
         self.configure_jobs_on(cx, name);
         Ok(Reply::Registered { orphans })
     }

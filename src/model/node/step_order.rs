@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::natural;
 
-use crate::{Cluster, Node, extension};
+use crate::{Cluster, Node};
 
 /// The coordinates of a node, and the size of its torus. A ring is a torus with one axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl Cluster {
         nodes: impl Iterator<Item = &'a Node> + Clone,
     ) -> Option<Vec<u64>> {
         let Some(fabric) = self.fabrics().of_partition(partition) else {
-            let topology = self.setting::<extension::PartitionTopology>(partition);
+            let topology = self.partition_topology(partition);
             self.setting_details.name_ordered_topologies.get(topology.unwrap_or_default())?;
             let mut names = Vec::from_iter(nodes.clone().map(|node| node.conf.name.as_str()));
             names.sort_by(|one, other| natural::order(one, other));

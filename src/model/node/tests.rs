@@ -2,8 +2,8 @@
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, refused, spec};
 use crate::{
-    AllocClient, Command, Config, DownCause, Errno, Event, FORMAT_VERSION, Hold, InitialState,
-    JobChanges, JobSpec, NodeBase, NodeChanges, NodeFacts, NodeFlags, NodeStateChange,
+    AllocClient, Config, DownCause, Errno, Event, FORMAT_VERSION, Hold, InitialState, JobChanges,
+    JobSpec, NodeBase, NodeChanges, NodeFacts, NodeFlags, NodeStateChange, Operation,
     PartitionConf, PartitionName, PartitionState, Reason, Reply, Reservation, ReturnToService,
     Size, reservation_flags,
 };
@@ -114,7 +114,7 @@ fn a_node_that_answers_confirms_even_when_an_operator_sets_it_down() {
     fixture.operator("n1", NodeStateChange::Down);
     assert_eq!(fixture.state(job), "Pending+COMPLETING");
     let (at, node) = (fixture.now, name("n1"));
-    fixture.apply(&Command::NodeNotResponding { at, node });
+    fixture.apply(&Operation::NodeNotResponding { node }.at(at));
     assert_eq!(fixture.state(job), "Pending+COMPLETING", "it was set DOWN while still responding");
     fixture.operator("n1", NodeStateChange::Down);
     assert_eq!(fixture.state(job), "Pending", "DOWN frees a node that is not responding");
@@ -128,7 +128,7 @@ fn operator_down_is_cleared_when_the_node_responds() {
     assert!(fixture.cluster.node("n1").is_some_and(|node| node.is_answered_for()));
     fixture.registers("n1", &[]);
     let (at, node) = (fixture.now, name("n1"));
-    fixture.apply(&Command::NodeNotResponding { at, node });
+    fixture.apply(&Operation::NodeNotResponding { node }.at(at));
     assert!(!fixture.cluster.node("n1").is_some_and(|node| node.is_answered_for()));
 }
 
@@ -161,8 +161,11 @@ fn a_no_kill_allocation_survives_its_first_node_except_in_older_logs() {
         let (at, host) = (fixture.now, String::from("login"));
         let client = AllocClient { host, allocation_port: 1, message_port: 2, release: 0 };
         let client = Box::new(client);
-        let reply =
-            fixture.apply(&Command::Allocate { at, key: None, by: ALICE, spec, client }).reply;
+        let reply = fixture
+            .apply(
+                &Operation::Allocate { key: None, by: ALICE, spec, client, clusters: None }.at(at),
+            )
+            .reply;
         let Reply::Submitted { job, .. } = reply else { panic!("{reply:?}") };
         fixture.starts(job, &["n1", "n2"]);
         fixture.times_out("n1");
@@ -184,7 +187,7 @@ fn a_running_job_gives_nodes_back_for_good() {
     };
     let update = |fixture: &mut Fixture, changes| {
         let at = fixture.now;
-        fixture.apply(&Command::Update { at, job, by: ALICE, changes }).reply
+        fixture.apply(&Operation::update(job, ALICE, changes).at(at)).reply
     };
     assert_eq!(
         refused(update(&mut fixture, keep(Some(4), None))),
@@ -335,7 +338,7 @@ fn an_epilog_that_fails_drains_its_node() {
     let job = fixture.runs("n1");
     fixture.ends(job, "n1", 0);
     let (at, attempt, node) = (fixture.now, fixture.attempt(job), name("n1"));
-    fixture.apply(&Command::EpilogComplete { at, job, attempt, node, rc: 1 });
+    fixture.apply(&Operation::EpilogComplete { job, attempt, node, rc: 1 }.at(at));
     assert_eq!(fixture.cluster.node("n1").expect("exists").reason, "Epilog error");
     assert_eq!(fixture.state(job), "Completed");
 }
@@ -344,11 +347,11 @@ fn an_epilog_that_fails_drains_its_node() {
 fn a_node_is_not_responding_before_it_is_down() {
     let mut fixture = Fixture::new(1);
     let (at, node) = (fixture.now, name("n1"));
-    fixture.apply(&Command::NodeNotResponding { at, node: node.clone() });
+    fixture.apply(&Operation::NodeNotResponding { node: node.clone() }.at(at));
     assert_eq!(state(&fixture, "n1"), 2 | NodeFlags::NO_RESPOND);
     assert!(!fixture.cluster.node("n1").expect("exists").is_usable());
     let load = Some(7);
-    let answers = Command::NodeResponding { at, node, cpu_load: load, free_memory_mb: None };
+    let answers = Operation::NodeResponding { node, cpu_load: load, free_memory_mb: None }.at(at);
     fixture.apply(&answers);
     let node = fixture.cluster.node("n1").expect("exists");
     assert!(node.is_usable());
@@ -361,10 +364,10 @@ fn the_same_configuration_again_changes_nothing() {
     fixture.runs("n1");
     let changes = NodeChanges { weight: Some(7), ..NodeChanges::default() };
     let (at, node, by) = (fixture.now, name("n1"), ROOT);
-    fixture.apply(&Command::UpdateNode { at, node, by, changes: Box::new(changes) });
+    fixture.apply(&Operation::UpdateNode { node, by, changes: Box::new(changes) }.at(at));
     let before = fixture.cluster.clone();
     fixture.passes(5);
-    let again = Command::Configure { at: fixture.now, config: Box::new(config(2)) };
+    let again = Operation::configure(Box::new(config(2))).at(fixture.now);
     assert_eq!(fixture.apply(&again).events, []);
     assert!(fixture.cluster == before, "runtime updates are kept");
 }
@@ -485,7 +488,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
     };
     let update = |fixture: &mut Fixture, create, conf: &PartitionConf| {
         let (at, by, partition) = (fixture.now, ROOT, Box::new(conf.clone()));
-        fixture.apply(&Command::UpdatePartition { at, by, create, partition }).reply
+        fixture.apply(&Operation::UpdatePartition { by, create, partition }.at(at)).reply
     };
     assert_eq!(refused(update(&mut fixture, false, &conf)), Errno::InvalidPartitionName);
     assert_eq!(update(&mut fixture, true, &conf), Reply::Done);
@@ -495,7 +498,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
     let job = fixture.try_submit(JobSpec { partitions: vec![conf.name.clone()], ..spec() });
     let delete = |fixture: &mut Fixture| {
         let (at, by, partition) = (fixture.now, ROOT, PartitionName::from("new"));
-        fixture.apply(&Command::DeletePartition { at, by, partition }).reply
+        fixture.apply(&Operation::DeletePartition { by, partition }.at(at)).reply
     };
     assert_eq!(refused(delete(&mut fixture)), Errno::PartitionInUse);
     let job = job.expect("accepted");
@@ -532,7 +535,7 @@ fn a_node_starts_in_its_configured_state() {
 fn a_reboot_seen_by_the_leader_takes_a_node_out_of_service() {
     let mut fixture = Fixture::new(1);
     let (at, node) = (fixture.now, name("n1"));
-    fixture.apply(&Command::NodeDown { at, node, cause: DownCause::Reboot });
+    fixture.apply(&Operation::NodeDown { node, cause: DownCause::Reboot }.at(at));
     assert_eq!(state(&fixture, "n1"), 1);
     assert_eq!(fixture.cluster.node("n1").expect("exists").reason, "Node unexpectedly rebooted");
 }
@@ -543,7 +546,7 @@ fn reason(fixture: &Fixture) -> &str {
 
 fn update_n1(fixture: &mut Fixture, changes: NodeChanges) -> Reply {
     let (at, node, changes) = (fixture.now, name("n1"), Box::new(changes));
-    fixture.apply(&Command::UpdateNode { at, node, by: ROOT, changes }).reply
+    fixture.apply(&Operation::UpdateNode { node, by: ROOT, changes }.at(at)).reply
 }
 
 #[test]
@@ -578,11 +581,12 @@ fn a_node_may_reboot_during_a_maintenance_reservation() {
         end: fixture.now + Span::secs(600),
         nodes: vec![name("n1")],
         users: vec!["bob".into()],
-        flags: reservation_flags::MAINT | reservation_flags::REVISED,
+        flags: reservation_flags::MAINT,
+        is_revised: true,
         ..Reservation::default()
     });
     let at = fixture.now;
-    let put = Command::PutReservation { at, by: ROOT, create: true, reservation };
+    let put = Operation::PutReservation { by: ROOT, create: true, reservation }.at(at);
     assert!(!matches!(fixture.apply(&put).reply, Reply::Refused(_)));
     let rebooted = NodeFacts { boot: Some(at), daemon_start: Some(at), ..facts() };
     fixture.registers_with("n1", rebooted, &[]);

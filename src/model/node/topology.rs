@@ -74,14 +74,6 @@ impl Topology {
         paths
     }
 
-    /// Number of leaf switches at or below the switch with index `at`.
-    pub fn blocks_below(&self, at: u16) -> u32 {
-        let own = self.nodes_below(at);
-        let leaves = self.switches.iter().filter(|leaf| !leaf.nodes.is_empty());
-        let below = leaves.filter(|leaf| leaf.nodes.iter().all(|node| own.contains(node)));
-        u32::try_from(below.count()).unwrap_or(u32::MAX)
-    }
-
     /// All nodes below the switch with index `at`.
     pub fn nodes_below(&self, at: u16) -> Vec<NodeName> {
         let mut below: Vec<NodeName> = Vec::new();

@@ -3,11 +3,10 @@
 use flurm_base::Time;
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::node::resume::resume_at;
 use crate::{
-    Actor, Cluster, Errno, Node, NodeBase, NodeChanges, NodeFlags, NodeName, NodeStateChange,
-    Refusal, Reply, compat_rules,
+    Actor, CLUSTER_VERSION_DETAILS, Cluster, Errno, Node, NodeBase, NodeChanges, NodeFlags,
+    NodeName, NodeStateChange, Refusal, Reply, legacy,
 };
 
 impl Cluster {
@@ -70,7 +69,7 @@ impl Cluster {
         is_repeated: bool,
     ) {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::apply_node_changes(self, cx, name, uid, changes, is_repeated);
+            return legacy::rules::apply_node_changes(self, cx, name, uid, changes, is_repeated);
         }
         let is_forced_off = changes.state == Some(NodeStateChange::PowerDownForce);
         if is_forced_off && self.nodes[name].boots_for_jobs() {
@@ -114,7 +113,7 @@ impl Cluster {
         state: NodeStateChange,
     ) -> Result<(), Refusal> {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::check_state_change(self, at, node, state);
+            return legacy::rules::check_state_change(self, at, node, state);
         }
         let (flags, used) = (node.flags, self.node_use(&node.conf.name));
         let is_idle_or_down =

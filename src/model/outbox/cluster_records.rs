@@ -178,7 +178,7 @@ impl Cluster {
             name: reservation.name.clone(),
             start: Time(0),
             end: Time(0),
-            flags: reservation.flags & !crate::reservation_flags::INTERNAL,
+            flags: reservation.flags,
             nodes: self.indexed(reservation.nodes.iter()),
             tres,
             users: reservation.users.clone(),

@@ -8,7 +8,8 @@ use flurm_base::JobId;
 use super::jobs::{LONG_TEXT_BYTES_MAX, TEXT_BYTES_MAX};
 use crate::job::update::changed_spec;
 use crate::{
-    Actor, Cluster, Command, Job, JobChanges, JobSpec, StepSpec, TaskAct, TaskSet, store_flags,
+    Actor, Cluster, Command, Job, JobChanges, JobSpec, Operation, StepSpec, TaskAct, TaskSet,
+    store_flags,
 };
 
 /// The text of a record that is free. `MaxJobCount` and `MaxStepCount` bound the sum.
@@ -70,29 +71,27 @@ impl Cluster {
         if !self.is_recording() {
             return 0;
         }
-        let is_async = command.async_launch().is_some();
-        let command = if is_async { command.unwrapped() } else { command.without_clusters() };
         let of_job = |id, by, changes| self.job(id).map_or(0, |job| change_cost(job, by, changes));
-        match command {
-            Command::Submit { key: Some(key), .. }
-            | Command::Allocate { key: Some(key), .. }
-            | Command::SubmitHet { key: Some(key), .. }
+        match &command.operation {
+            Operation::Submit { key: Some(key), .. }
+            | Operation::Allocate { key: Some(key), .. }
+            | Operation::SubmitHet { key: Some(key), .. }
                 if self.submitted(key).is_some() =>
             {
                 0
             }
-            Command::Submit { spec, .. } | Command::Allocate { spec, .. } => {
+            Operation::Submit { spec, .. } | Operation::Allocate { spec, .. } => {
                 self.submission_cost(std::slice::from_ref(spec), 1)
             }
-            Command::SubmitHet { specs, .. } => self.submission_cost(specs, 1),
-            Command::SetCrontab { specs, .. } => self.submission_cost(specs, CRON_RUNS),
-            Command::CreateStep { spec, .. } | Command::PlaceStep { spec, .. } => step_cost(spec),
-            Command::Update { job, by, changes, .. } => {
+            Operation::SubmitHet { specs, .. } => self.submission_cost(specs, 1),
+            Operation::SetCrontab { specs, .. } => self.submission_cost(specs, CRON_RUNS),
+            Operation::PlaceStep { spec, .. } => step_cost(spec),
+            Operation::Update { job, by, changes, .. } => {
                 let tasks = self.job(*job).map_or(1, |job| job.tasks_waiting().max(1));
                 of_job(*job, *by, Some(&**changes)) * u64::from(tasks)
             }
-            Command::Requeue { job, by, .. } => of_job(*job, *by, None),
-            Command::OfHet { leader, by, act, .. } => {
+            Operation::Requeue { job, by, .. } => of_job(*job, *by, None),
+            Operation::OfHet { leader, by, act, .. } => {
                 let het = self.job(*leader).and_then(|job| job.het.as_ref());
                 self.selection_cost(
                     het.into_iter().flat_map(|het| het.members.iter()),
@@ -101,7 +100,7 @@ impl Cluster {
                     act,
                 )
             }
-            Command::OfTasks { array, tasks, by, act, .. } => {
+            Operation::OfTasks { array, tasks, by, act, .. } => {
                 let records = self.array_index(*array).into_iter().flat_map(|it| it.records.iter());
                 self.selection_cost(records, tasks.as_ref(), *by, act)
             }

@@ -12,10 +12,9 @@ use super::seen::{Seen, is_recorded};
 use super::steps::OpenStep;
 use super::tracker::{counts, fingerprint};
 use super::triggers::Update;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Amounts, ArrayPart, Cluster, Digests, EndCause, Job, JobBase, JobEnd, JobFlags, JobKey,
-    JobRecord, JobRequest, JobSpec, Reason, Record, TresCounts, store_flags,
+    Amounts, ArrayPart, CLUSTER_VERSION_DETAILS, Cluster, Digests, EndCause, Job, JobBase, JobEnd,
+    JobFlags, JobKey, JobRecord, JobRequest, JobSpec, Reason, Record, TresCounts, store_flags,
 };
 
 /// Length at which a recorded text is cut, so that the tasks of an array cannot multiply it.
@@ -318,7 +317,8 @@ impl Cluster {
         };
         let end = ended(job, JobFlags::RESIZING, at);
         let record = self.build_record(id, start_of(job, tracked), Some(end));
-        let entry = Record::Job(self.completion_record(&record, is_first_record(job, tracked)));
+        let entry =
+            Record::Job(self.completion_record(&record, is_first_record(job, tracked)), None);
         self.tracker.completions.push(Arc::new(entry), rules.backlog_max);
     }
 
@@ -400,7 +400,7 @@ impl Cluster {
         if is_last && self.settings.recording.completions && !is_revoked {
             let backlog_max = self.settings.recording.backlog_max;
             let is_first = is_first_record(&self.jobs[&id], &self.tracker.jobs[&id]);
-            let entry = Record::Job(self.completion_record(&record, is_first));
+            let entry = Record::Job(self.completion_record(&record, is_first), None);
             self.tracker.completions.push(Arc::new(entry), backlog_max);
         }
         self.store_job_record(record);
@@ -409,10 +409,8 @@ impl Cluster {
     fn store_job_record(&mut self, mut record: Box<JobRecord>) {
         let id = record.key.job;
         let is_first = is_first_record(&self.jobs[&id], &self.tracker.jobs[&id]);
-        let record = match self.complete_record(&mut record, is_first) {
-            Some(details) => Record::DetailedJob(record, details),
-            None => Record::Job(record),
-        };
+        let details = self.complete_record(&mut record, is_first);
+        let record = Record::Job(record, details);
         self.record_of_job(record);
     }
 

@@ -110,7 +110,7 @@ pub struct Outbox {
     expendable: OrdSet<(u8, u64)>,
     bytes: u64,
     discarded: u64,
-    /// The UIDs that killed the steps of [`Record::StepEnd`] entries, which cannot gain a field.
+    /// The UIDs that killed the steps of [`Record::StepEnd`] entries.
     #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
     #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
     killers: OrdMap<u64, u32>,

@@ -13,6 +13,7 @@ pub type TresCounts = Vec<(String, u64)>;
 
 /// An entry of an outbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub enum Record {
     /// The cluster exists and tracks these TRES besides the built-in ones.
     Registered {
@@ -34,8 +35,9 @@ pub enum Record {
     Node(Box<NodeRecord>),
     /// A reservation was created, changed or deleted.
     Reservation(Box<ReservationRecord>),
-    /// The whole state of an attempt; it supersedes earlier records with its key.
-    Job(Box<JobRecord>),
+    /// The whole state of an attempt; it supersedes earlier records with its key. The accounting storage
+    /// gets the details from cluster version 22.
+    Job(Box<JobRecord>, Option<JobDetails>),
     /// A script or environment that job records refer to by digest.
     Script {
         /// The digests; the part without one is not stored.
@@ -61,24 +63,20 @@ pub enum Record {
         /// Its end.
         end: Time,
     },
-    /// A step started.
-    StepStart(Box<StepStart>),
+    /// A step started, with the minimum, maximum and governor of its `--cpu-freq`.
+    StepStart(Box<StepStart>, [Option<u32>; 3]),
     /// A step ended.
     StepEnd(Box<StepEnd>),
     /// associations.conf changed; `None` if it was removed.
     Import(Time, Option<Box<(Associations, Rights)>>),
     /// A write for the embedded stores, such as a commit of sacctmgr. Opaque to the model.
     Write(#[serde(with = "codec::bytes")] Vec<u8>),
-    /// Replaces [`Self::Job`] for the accounting storage from cluster version 22 on.
-    DetailedJob(Box<JobRecord>, JobDetails),
-    /// A step started with `--cpu-freq`: minimum, maximum and governor. From cluster version 22 on.
-    StepStartWithFrequency(Box<StepStart>, [Option<u32>; 3]),
 }
 
 impl Record {
     /// The state of an attempt, if this is a record of one.
     pub fn job(&self) -> Option<&JobRecord> {
-        if let Self::Job(job) | Self::DetailedJob(job, _) = self { Some(job) } else { None }
+        if let Self::Job(job, _) = self { Some(job) } else { None }
     }
 
     /// The stored size, without the fields of cluster versions after 26. An outbox adds it at one
@@ -90,9 +88,9 @@ impl Record {
     /// The order in which a full outbox discards records, lowest first; `None` for never.
     pub(crate) fn discard_rank(&self) -> Option<u8> {
         match self {
-            Self::StepStart(_) | Self::StepStartWithFrequency(..) | Self::StepEnd(_) => Some(0),
+            Self::StepStart(..) | Self::StepEnd(_) => Some(0),
             Self::Script { .. } => Some(1),
-            Self::Job(job) | Self::DetailedJob(job, _) if job.end.is_none() => Some(2),
+            Self::Job(job, _) if job.end.is_none() => Some(2),
             _ => None,
         }
     }
@@ -206,7 +204,6 @@ pub struct JobRecord {
 
 /// The fields of an attempt that complete its [`JobRecord`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct JobDetails {
     /// `--qos`.
     pub requested_qos: Option<String>,

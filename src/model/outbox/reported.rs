@@ -8,10 +8,9 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::jobs::{TEXT_BYTES_MAX, cut};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobDetails, JobEnd, JobRecord, PartitionName,
-    Reason, Storage, TresCounts, annotation,
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Job, JobBase, JobDetails, JobEnd,
+    JobRecord, PartitionName, Reason, Storage, TresCounts,
 };
 
 /// The columns of the last report that can lag behind the job.
@@ -55,11 +54,7 @@ pub(super) fn qos_position(job: &Job) -> u8 {
 
 /// An entry of the job's QOS list, if it has one.
 fn listed_qos(job: &Job, position: u8) -> Option<String> {
-    job.spec
-        .requests
-        .get::<annotation::QosList>()?
-        .get(usize::from(position))
-        .map(|qos| (*qos).into())
+    job.spec.qos_list()?.split(',').nth(usize::from(position)).map(Into::into)
 }
 
 /// Whether the attempt has ended because its only node failed, which skips slurmctld's cleanup.

@@ -7,11 +7,11 @@ use flurm_base::{JobId, Time};
 use serde::{Deserialize, Serialize};
 
 use super::reported::qos_position;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags::ALL_NODES;
 use crate::reservation_flags::FLEX;
 use crate::{
-    Cluster, Hold, Job, JobBase, JobSpec, Memory, Node, PartitionConf, PriorityCalculator, Reason,
+    CLUSTER_VERSION_DETAILS, Cluster, Hold, Job, JobBase, JobSpec, Memory, Node, PartitionConf,
+    PriorityCalculator, Reason,
 };
 
 /// The state of an attempt after the previous command.

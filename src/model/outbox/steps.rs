@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::jobs::{TEXT_BYTES_MAX, cut};
 use super::reported::lost_only_node;
 use super::tracker::counts;
-use crate::annotation;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::launch_failure::ERRNO_PROLOG_FAILED;
 use crate::{
-    Amounts, BatchEnd, Cluster, Command, GresHeld, JobBase, JobKey, Launch, NodeAllocation, Record,
-    StepEnd, StepStart, StepUsage, TresCounts, prolog_flags,
+    Amounts, BatchEnd, CLUSTER_VERSION_DETAILS, Cluster, Command, GresHeld, JobBase, JobKey,
+    Launch, NodeAllocation, Operation, Record, StepEnd, StepStart, StepUsage, TresCounts,
+    prolog_flags,
 };
 
 /// `AccountingStorageEnforce=nosteps`.
@@ -89,10 +88,8 @@ impl Cluster {
         let tracked = self.tracker.jobs.get_mut(&key.job).expect("the job is tracked");
         tracked.steps.insert(start.step, open);
         let frequency = self.step_details(key.job, start.step).map(|details| details.cpu_freq);
-        let record = match frequency.filter(|it| *it != [None; 3] && self.reports_as_slurmctld()) {
-            Some(frequency) => Record::StepStartWithFrequency(Box::new(start), frequency),
-            None => Record::StepStart(Box::new(start)),
-        };
+        let frequency = frequency.filter(|_| self.reports_as_slurmctld()).unwrap_or_default();
+        let record = Record::StepStart(Box::new(start), frequency);
         self.record_of_job(record);
     }
 
@@ -212,7 +209,7 @@ impl Cluster {
             work_dir: text(&spec.work_dir),
             streams: spec.std_streams.each_ref().map(text),
         };
-        self.record_of_job(Record::StepStart(Box::new(start)));
+        self.record_of_job(Record::StepStart(Box::new(start), [None; 3]));
     }
 
     /// Records the end of a step that was still queued.
@@ -235,9 +232,10 @@ impl Cluster {
 
     /// Takes the usage from a node's report, before the report is applied. A repeated report counts
     /// once.
-    pub(crate) fn record_report(&mut self, report: &Command, usage: Option<&StepUsage>) {
-        match report {
-            Command::BatchComplete { at, end } if self.reports_batch_step(end) => {
+    pub(crate) fn record_report(&mut self, report: &Command) {
+        match &report.operation {
+            Operation::BatchComplete { end, usage } if self.reports_batch_step(end) => {
+                let usage = usage.as_deref();
                 if self.job(end.job).is_some_and(|it| it.attempt == end.attempt && it.end.is_none())
                     && let Some(seen) =
                         self.tracker.jobs.get_mut(&end.job).and_then(|it| it.seen.as_mut())
@@ -247,13 +245,13 @@ impl Cluster {
                 let is_whole = self.add_usage(end.job, end.attempt, BATCH_STEP, (0, 0), usage);
                 let status = if end.out_of_memory { SIG_OOM } else { end.status };
                 if is_whole {
-                    self.record_step_end(*at, end.job, BATCH_STEP, status);
+                    self.record_step_end(report.at, end.job, BATCH_STEP, status);
                 }
             }
-            Command::StepPartEnded { at, job, attempt, step, range, .. } => {
-                let is_whole = self.add_usage(*job, *attempt, *step, *range, usage);
+            Operation::StepPartEnded { job, attempt, step, range, usage, .. } => {
+                let is_whole = self.add_usage(*job, *attempt, *step, *range, usage.as_deref());
                 if is_whole && *step == EXTERN_STEP {
-                    self.record_step_end(*at, *job, EXTERN_STEP, 0);
+                    self.record_step_end(report.at, *job, EXTERN_STEP, 0);
                 }
             }
             _ => {}
@@ -396,8 +394,8 @@ impl Cluster {
         let is_current = tracked.key == key;
         // slurmctld also sends the TRES of a job that has lost a node. The storage then takes the status
         // of the batch step for `DerivedExitCode` too.
-        let has_lost_node = self.version() >= CLUSTER_VERSION_DETAILS
-            && self.jobs[&id].spec.requests.has::<annotation::LostNode>();
+        let has_lost_node =
+            self.version() >= CLUSTER_VERSION_DETAILS && self.jobs[&id].details().has_lost_node;
         let job_allocated = if (energy > 0 || has_lost_node) && is_current {
             self.allocated(&self.jobs[&id])
         } else {

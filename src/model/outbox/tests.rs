@@ -6,8 +6,8 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, Command, JobBase, JobChanges, JobFlags,
-    JobRecord, JobSpec, NodeStateChange, OutboxAct, Queue, Reason, Record, Recording, Reply,
+    ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, JobBase, JobChanges, JobFlags, JobRecord,
+    JobSpec, NodeStateChange, Operation, OutboxAct, Queue, Reason, Record, Recording, Reply,
     Reservation, ReservationChange, StepUsage, Storage, TaskAct, TaskSet, store_flags,
 };
 
@@ -28,7 +28,7 @@ fn fixture_with(change: impl FnOnce(&mut Recording)) -> Fixture {
 }
 
 fn act(fixture: &mut Fixture, act: OutboxAct) -> Reply {
-    fixture.apply(&Command::OfOutbox { at: fixture.now, act: Box::new(act) }).reply
+    fixture.apply(&Operation::OfOutbox { act: Box::new(act) }.at(fixture.now)).reply
 }
 
 /// Returns the backlog and trims it, after checking that a snapshot keeps it.
@@ -64,15 +64,14 @@ fn a_job_is_recorded_at_submission_start_and_end_only() {
     let mut fixture = fixture_with(|_| {});
     let id = fixture.runs("n1");
     fixture.passes(5);
-    let report =
-        Box::new(Command::BatchComplete { at: fixture.now, end: fixture.end_of(id, "n1", 3 << 8) });
+    let mut report = Operation::batch_complete(fixture.end_of(id, "n1", 3 << 8)).at(fixture.now);
     let usage = Box::new(StepUsage { user_us: 7, ..StepUsage::default() });
-    let report = Command::WithUsage { report, usage };
+    report.operation.set_usage(usage);
     fixture.apply(&report);
     fixture.apply(&report);
     fixture.epilog(id, "n1");
     fixture.passes(1_000);
-    fixture.apply(&Command::Purge { at: fixture.now });
+    fixture.apply(&Operation::Purge.at(fixture.now));
     let records = take(&mut fixture);
     assert_eq!(kinds(&records), ["pending", "started", "StepStart", "StepEnd", "ended"]);
     let Record::StepEnd(step) = &*records[3] else { unreachable!() };
@@ -94,7 +93,10 @@ fn job_with_step(fixture: &mut Fixture) -> (JobId, u32) {
 
 fn end_step(fixture: &mut Fixture, job: JobId, step: u32) {
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    fixture.apply(&Command::StepPartEnded { at, job, attempt, step, range: (0, 0), status: 9 });
+    fixture.apply(
+        &Operation::StepPartEnded { job, attempt, step, range: (0, 0), status: 9, usage: None }
+            .at(at),
+    );
 }
 
 #[test]
@@ -115,8 +117,8 @@ fn a_backlog_from_an_earlier_cluster_version_can_be_trimmed() {
 fn the_end_of_a_killed_step_names_the_sender() {
     let mut fixture = fixture_with(|_| {});
     let (job, step) = job_with_step(&mut fixture);
-    let kill = Command::SignalStep { at: fixture.now, job, step, signal: 9, flags: 0 };
-    let kill = kill.with_optional(crate::Addition::StepKiller(ALICE.uid), &fixture.cluster);
+    let killer = (fixture.cluster.version() >= crate::CLUSTER_VERSION_DETAILS).then_some(ALICE.uid);
+    let kill = Operation::SignalStep { job, step, signal: 9, flags: 0, killer }.at(fixture.now);
     let request = crate::RequestId::new(ALICE.uid, flurm_base::RequestKey([1; 16]));
     let kill = request.opening(fixture.now, Vec::new(), Some(kill));
     assert_eq!(fixture.apply(&kill).reply, Reply::Done);
@@ -265,14 +267,15 @@ fn a_change_of_an_active_reservation_begins_a_new_record() {
     let mut fixture = fixture_with(|_| {});
     let (start, users) = (fixture.now, vec!["root".to_owned()]);
     let end = start + Span::secs(3_600);
-    let flags = crate::reservation_flags::REVISED;
-    let one = Reservation { name: "r".into(), flags, start, end, users, ..Reservation::default() };
+    let is_revised = true;
+    let one =
+        Reservation { name: "r".into(), is_revised, start, end, users, ..Reservation::default() };
     for (create, node) in [(true, "n1"), (false, "n2")] {
         let reservation = Box::new(Reservation { nodes: vec![node.into()], ..one.clone() });
-        fixture.apply(&Command::PutReservation { at: fixture.now, by: ROOT, create, reservation });
+        fixture.apply(&Operation::PutReservation { by: ROOT, create, reservation }.at(fixture.now));
         fixture.passes(10);
     }
-    fixture.apply(&Command::DeleteReservation { at: fixture.now, by: ROOT, name: "r".into() });
+    fixture.apply(&Operation::DeleteReservation { by: ROOT, name: "r".into() }.at(fixture.now));
     let change = |record: &Arc<Record>| match &**record {
         Record::Reservation(one) => Some((one.change, one.id, one.start)),
         _ => None,
@@ -343,7 +346,7 @@ fn a_task_that_is_split_off_has_no_record_until_a_reported_update() {
     let name = JobChanges { name: Some("new".into()), ..JobChanges::default() };
     for (changes, expected) in [(comment, None), (name, Some(1))] {
         let (tasks, act) = (TaskSet::parse("1", 100).ok(), TaskAct::Update(Box::new(changes)));
-        fixture.apply(&Command::OfTasks { at: fixture.now, by: ALICE, array, tasks, act });
+        fixture.apply(&Operation::OfTasks { by: ALICE, array, tasks, act }.at(fixture.now));
         let records = take(&mut fixture);
         let tasks = jobs(&records).into_iter().map(|job| job.array.as_ref().unwrap().task);
         assert_eq!(Vec::from_iter(tasks), [expected]);

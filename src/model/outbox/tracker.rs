@@ -13,8 +13,8 @@ use super::triggers::Update;
 use crate::cluster::apply::Outcome;
 use crate::cluster::table::Table;
 use crate::{
-    Amounts, Cluster, Command, Errno, Event, NodeName, Outbox, OutboxAct, Queue, Record, Refusal,
-    Reply, Storage, TresCounts,
+    Amounts, Cluster, Command, Errno, Event, NodeName, Operation, Outbox, OutboxAct, Queue, Record,
+    Refusal, Reply, Storage, TresCounts,
 };
 
 /// The outboxes, and a summary of what they have been told. Hashes stand for recorded content.
@@ -102,8 +102,8 @@ impl Cluster {
 
     /// Records the changes that `command` has made.
     pub(crate) fn record_changes(&mut self, command: &Command, events: &[Event]) {
-        if let Command::Configure { at, .. } = command {
-            self.record_configuration(*at);
+        if let Operation::Configure { .. } = &command.operation {
+            self.record_configuration(command.at);
         }
         if !self.is_recording() {
             return;
@@ -128,19 +128,19 @@ impl Cluster {
                 _ => {}
             }
         }
-        match command {
-            Command::CreateNodes { at, .. }
-            | Command::DeleteNode { at, .. }
-            | Command::OfAssociations { at, .. } => self.record_resources(*at),
-            Command::PutReservation { at, reservation, .. } if reservation.name.is_empty() => {
-                self.record_reservations(*at);
+        match &command.operation {
+            Operation::CreateNodes { .. }
+            | Operation::DeleteNode { .. }
+            | Operation::OfAssociations { .. } => self.record_resources(command.at),
+            Operation::PutReservation { reservation, .. } if reservation.name.is_empty() => {
+                self.record_reservations(command.at);
             }
-            Command::PutReservation { at, reservation, .. } => {
-                self.record_reservation(*at, &reservation.name);
+            Operation::PutReservation { reservation, .. } => {
+                self.record_reservation(command.at, &reservation.name);
             }
-            Command::DeleteReservation { at, name, .. }
-            | Command::ReservationOver { at, name }
-            | Command::JudgeReservation { at, name } => self.record_reservation(*at, name),
+            Operation::DeleteReservation { name, .. }
+            | Operation::ReservationOver { name }
+            | Operation::EvaluateReservation { name } => self.record_reservation(command.at, name),
             _ => {}
         }
     }

@@ -10,10 +10,9 @@ use super::jobs::head;
 use super::reported::Report;
 use super::seen::{Seen, is_recorded};
 use super::tracker::fingerprint;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Actor, Cluster, Command, Hold, Job, JobBase, JobChanges, PriorityChange, Reason, TaskAct,
-    annotation,
+    Actor, CLUSTER_VERSION_DETAILS, Cluster, Command, Hold, Job, JobBase, JobChanges,
+    PriorityChange, Reason,
 };
 
 /// slurmctld reports the rest of an array when it next saves its state, which takes up to this long.
@@ -28,14 +27,7 @@ pub(super) struct Update<'c> {
 
 impl<'c> Update<'c> {
     pub(super) fn of(command: &'c Command) -> Option<Self> {
-        match command {
-            Command::Update { by, changes, .. } => Some(Self { by: *by, changes }),
-            Command::OfTasks { by, act: TaskAct::Update(changes), .. }
-            | Command::OfHet { by, act: TaskAct::Update(changes), .. } => {
-                Some(Self { by: *by, changes })
-            }
-            _ => None,
-        }
+        command.operation.job_changes().map(|(by, changes)| Self { by, changes })
     }
 
     /// Whether it is reported even if [`content`] stays the same.
@@ -231,7 +223,7 @@ impl Cluster {
             is_throttled: false,
             has_sorted_partitions: job.restarts > 0
                 || (last.is_some() || job.array.is_some() && job.eligible == Some(job.submit))
-                    && job.spec.requests.has::<annotation::SortedPartitions>(),
+                    && job.details().has_sorted_partitions,
             has_old_features: false,
             lacks_het_job: job.het.is_some()
                 && last.is_none()

@@ -1,5 +1,5 @@
-//! The stored form of a packed [`Batch`]. Callers build that struct as a literal, so it cannot gain
-//! a field. A packed one has an empty environment, which no submission has, and this in `script`:
+//! The stored form of a packed [`Batch`]. It has an empty environment, which no submission has, and
+//! this in `script`:
 //!
 //! ```text
 //! batch  = NUL packed packed          the script, then the environment

@@ -1,7 +1,7 @@
 //! Stores scripts and environments as their differences from earlier ones of the same user.
 //!
 //! ```text
-//! leader    Command::Submit -- Cluster::pack --> Command::Packed { new texts, bases, Submit }
+//! leader    Submit -- Cluster::pack --> Submit with a packed batch, its new texts and its bases
 //! apply     stores the new texts, then applies the submission with its packed batch
 //! launch    Cluster::script_of, Cluster::environment_of
 //! ```
@@ -28,27 +28,29 @@ pub(crate) use self::packer::Packer;
 pub(crate) use self::texts::{Text, TextKey, Texts};
 use crate::{
     Applied, Batch, CLUSTER_VERSION_PACKING, Cluster, Command, FederationAct, JobSpec, Notice,
-    Offered, Reply,
+    Offered, Operation, Reply,
 };
 
 /// Ends each entry of an environment that is stored as one text.
 const ENTRY_END: char = '\0';
 
-/// The texts to which the batches of a [`Command::Packed`] refer, and its [`crate::Addition`].
+/// The texts to which the batches of a [`Command`] refer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CommandTexts {
+pub(crate) struct CommandTexts {
     /// Texts to store, with the UID of their owner.
-    new: Vec<(u32, String)>,
+    pub(crate) new: Vec<(u32, String)>,
     /// Texts that must be stored already.
-    required: Vec<TextKey>,
-    #[serde(deserialize_with = "crate::codec::since::<27, _, _>")]
-    #[serde(skip_serializing_if = "crate::codec::before::<27, _>")]
-    pub(crate) addition: Option<Box<crate::Addition>>,
+    pub(crate) required: Vec<TextKey>,
+}
+
+impl CommandTexts {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.new.is_empty() && self.required.is_empty()
+    }
 }
 
 /// Whether [`Cluster::pack`] may refer to the texts of earlier jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Packing {
     /// It may. The command gets [`Reply::Stale`] if such a text is freed before it is applied.
     Incremental,
@@ -59,27 +61,27 @@ pub enum Packing {
 impl Command {
     /// Whether this command refers to texts that it does not carry.
     pub fn requires_texts(&self) -> bool {
-        matches!(self, Self::Packed { texts, .. } if !texts.required.is_empty())
+        !self.texts.required.is_empty()
     }
+}
 
+impl Operation {
     fn may_add_batches(&self) -> bool {
-        match self.unwrapped().without_clusters() {
-            Self::OfFederation { act, .. } => matches!(**act, FederationAct::Receive { .. }),
+        match self {
+            Self::OfFederation { act } => matches!(**act, FederationAct::Receive { .. }),
             Self::Submit { .. } | Self::SubmitHet { .. } | Self::SetCrontab { .. } => true,
             _ => false,
         }
     }
 
-    /// The specs of the batch jobs that this command adds.
+    /// The specs of the batch jobs that this operation adds.
     fn added_specs(&mut self) -> Vec<&mut JobSpec> {
         match self {
             Self::Submit { spec, .. } => vec![spec],
             Self::SubmitHet { specs, .. } | Self::SetCrontab { specs, .. } => {
                 specs.iter_mut().collect()
             }
-            Self::Once { command: Some(command), .. } => command.added_specs(),
-            Self::OfFederation { act, .. } => match &mut **act {
-                FederationAct::WithClusters { command, .. } => command.added_specs(),
+            Self::OfFederation { act } => match &mut **act {
                 FederationAct::Receive { batch, .. } => {
                     batch.entries.iter_mut().filter_map(|it| admitted(&mut it.notice)).collect()
                 }
@@ -96,26 +98,27 @@ fn admitted(notice: &mut Notice) -> Option<&mut JobSpec> {
 }
 
 impl Cluster {
-    /// Returns a [`Command::Packed`] with the effect of `command`, or `None` if that has no script
+    /// Returns a packed command with the effect of `command`, or `None` if that has no script
     /// and environment worth packing or the cluster version is too low.
     pub fn pack(&self, command: &Command, packing: Packing) -> Option<Command> {
-        if self.version() < CLUSTER_VERSION_PACKING || !command.may_add_batches() {
+        if self.version() < CLUSTER_VERSION_PACKING || !command.operation.may_add_batches() {
             return None;
         }
-        let (mut command, addition) = match command {
-            Command::Packed { texts, command } => (command.clone(), Some(texts.addition.clone()?)),
-            plain => (Box::new(plain.clone()), None),
-        };
-        let mut packer = Packer::new(self, packing);
-        let specs = command.added_specs().into_iter();
+        let (mut command, mut packer) = (command.clone(), Packer::new(self, packing));
+        let specs = command.operation.added_specs().into_iter();
         let count = specs.map(|spec| usize::from(packer.pack(spec))).sum::<usize>();
-        let texts = CommandTexts { addition, ..packer.into_texts() };
-        (count > 0).then_some(Command::Packed { texts, command })
+        (count > 0).then(|| Command { texts: packer.into_texts(), ..command })
     }
 
-    /// Applies the command of a [`Command::Packed`].
-    pub(crate) fn apply_packed(&mut self, texts: &CommandTexts, command: &Command) -> Applied {
-        self.touched.0.clear();
+    /// Runs `apply` while the texts of its command are stored.
+    pub(crate) fn with_texts(
+        &mut self,
+        texts: &CommandTexts,
+        apply: impl FnOnce(&mut Self) -> Applied,
+    ) -> Applied {
+        if texts.is_empty() {
+            return apply(self);
+        }
         let unchanged = |reply| Applied { reply, events: Vec::new() };
         if let Err(refusal) = self.require_version(CLUSTER_VERSION_PACKING, "a packed job") {
             return unchanged(Reply::Refused(refusal));
@@ -128,7 +131,7 @@ impl Cluster {
         let mut held = texts.required.clone();
         held.extend(texts.new.iter().map(|(uid, text)| stored.insert(*uid, text)));
         held.iter().for_each(|key| stored.acquire(key));
-        let applied = self.apply_unpacked(command, texts.addition.as_deref());
+        let applied = apply(self);
         held.iter().for_each(|key| self.jobs.texts_mut().release(key));
         applied
     }

@@ -13,7 +13,7 @@ use super::{PackedBatch, Packing, delta};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     Actor, Batch, CLUSTER_VERSION_PACKING, Cluster, Command, FORMAT_VERSION, JobChanges, JobSpec,
-    Queue, Record, Recording, Reply, RequestId, SnapshotDecoder, Storage, store_flags,
+    Operation, Queue, Record, Recording, Reply, RequestId, SnapshotDecoder, Storage, store_flags,
 };
 
 /// A fixture whose accounting stores scripts and environments.
@@ -51,7 +51,7 @@ pub(crate) fn workflow_job(workflow: u64, number: u64) -> JobSpec {
 
 fn submission(at: Time, spec: JobSpec) -> Command {
     let by = Actor { uid: spec.uid, privileged: false };
-    Command::Submit { at, key: None, by, spec: Box::new(spec) }
+    Operation::submit(None, by, Box::new(spec)).at(at)
 }
 
 /// Returns the log entry that a leader would propose.
@@ -166,7 +166,9 @@ fn the_search_for_one_command_is_bounded() {
     (0..8).for_each(|seed| _ = submit(&mut fixture, large(seed)));
     let work_for = |count: u64| {
         let (at, specs) = (fixture.now, (100..100 + count).map(large).collect());
-        let command = Command::SubmitHet { at, key: None, by: ALICE, specs, client: None };
+        let command =
+            Operation::SubmitHet { key: None, by: ALICE, specs, client: None, submit_key: None }
+                .at(at);
         work::limit(u64::MAX, || fixture.cluster.pack(&command, Packing::Incremental)).1
     };
     assert!(work_for(1) > 0 && work_for(20) == work_for(40));
@@ -193,15 +195,15 @@ fn draw_command(rng: &mut Rng, fixture: &Fixture) -> Command {
     let ids: Vec<JobId> = fixture.cluster.jobs().map(|job| job.id).collect();
     let job = rng.pick(&ids).copied().unwrap_or(JobId(1));
     match rng.below(10) {
-        0..3 => Command::Kill { at, job, by, signal: 9, flags: 0 },
-        3 => Command::Purge { at },
+        0..3 => Operation::Kill { job, by, signal: 9, flags: 0 }.at(at),
+        3 => Operation::Purge.at(at),
         4 => {
             let changes = JobChanges { nice: Some(rng.below(3) as i32), ..JobChanges::default() };
-            Command::Update { at, job, by, changes: Box::new(changes) }
+            Operation::update(job, by, Box::new(changes)).at(at)
         }
         5 => {
             let specs = [(); 2].map(|()| JobSpec { uid: ALICE.uid, ..draw_spec(rng) }).to_vec();
-            Command::SubmitHet { at, key: None, by, specs, client: None }
+            Operation::SubmitHet { key: None, by, specs, client: None, submit_key: None }.at(at)
         }
         6 => {
             let request = RequestId::new(0, RequestKey([rng.below(9) as u8; 16]));
@@ -410,7 +412,7 @@ fn size_per_job(mut fixture: Fixture, spec: impl Fn(u64) -> JobSpec) -> [usize; 
         let outbox = fixture.cluster.outbox(Queue::Accounting);
         let (queue, epoch, through) = (Queue::Accounting, outbox.epoch(), outbox.last());
         let act = Box::new(crate::OutboxAct::Trim { queue, epoch, through });
-        fixture.cluster.apply(&Command::OfOutbox { at: fixture.now, act });
+        fixture.cluster.apply(&Operation::OfOutbox { act }.at(fixture.now));
     };
     submit(&mut fixture, spec(0));
     trim(&mut fixture);
@@ -434,7 +436,7 @@ fn the_size_of_a_pending_job_is_bounded() {
         size_per_job(recording_fixture(), |number| workflow_job(0, number)),
     ];
     // The pool is ordered by address, so its trees are not always equally full.
-    let limits = [[780, 220, 160], [1_620, 250, 170], [2_120, 480, 400], [2_490, 640, 400]];
+    let limits = [[780, 225, 170], [1_620, 255, 180], [2_120, 485, 410], [2_490, 645, 410]];
     let mut pairs = sizes.as_flattened().iter().zip(limits.as_flattened());
     assert!(pairs.all(|(size, limit)| size <= limit), "{sizes:?}");
 }

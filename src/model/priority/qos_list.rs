@@ -10,8 +10,9 @@ use std::collections::BTreeSet;
 use flurm_base::{JobId, Time};
 use flurm_conf::associations::{Qos, qos_flags};
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Refusal, Start, annotation};
+use crate::{
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Refusal, Start,
+};
 
 /// Maximum length of a QOS list. A scheduling pass tries the job under each entry.
 const QOS_LIST_MAX: usize = 64;
@@ -19,12 +20,12 @@ const QOS_LIST_MAX: usize = 64;
 impl JobSpec {
     /// The `--qos` value as it was written; `None` for the default QOS.
     pub fn qos_request(&self) -> Option<&str> {
-        self.requests.get::<annotation::QosRequest>()
+        self.requests.details.qos_request.as_deref()
     }
 
     /// The QOS under which the job may start, by descending priority.
     pub fn qos_choices(&self) -> impl Iterator<Item = &str> {
-        let list = self.requests.get::<annotation::QosList>();
+        let list = self.qos_list().map(|list| list.split(','));
         let only = self.qos.as_deref().filter(|_| list.is_none());
         list.into_iter().flatten().chain(only)
     }
@@ -36,8 +37,8 @@ impl JobSpec {
 
     /// Forgets the earlier `--qos` value, after [`Self::qos`] was replaced.
     pub(crate) fn clear_qos_request(&mut self) {
-        self.requests.set::<annotation::QosRequest>(None);
-        self.requests.set::<annotation::QosList>(None);
+        self.requests.details.set_qos_request(None);
+        self.requests.details.set_qos_list(None);
     }
 }
 
@@ -60,10 +61,10 @@ impl Cluster {
     /// If the list is too long, or the cluster version has no QOS lists.
     pub fn expand_qos(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return crate::compat_rules::expand_qos(self, spec);
+            return crate::legacy::rules::expand_qos(self, spec);
         }
         let Some(text) = spec.qos.clone() else { return Ok(()) };
-        spec.requests.set::<annotation::QosRequest>(Some(&text));
+        spec.requests.details.set_qos_request(Some(text.clone()));
         if !text.contains(',') || self.qos_all().is_empty() {
             return Ok(());
         }
@@ -85,7 +86,7 @@ impl Cluster {
         list.sort_by_key(|qos| Reverse(qos.priority));
         let names: Vec<&str> = list.iter().map(|qos| qos.name.as_str()).collect();
         spec.qos = Some(names[0].to_owned());
-        spec.requests.set::<annotation::QosList>(Some(names));
+        spec.requests.details.set_qos_list(Some(names.join(",")));
         Ok(())
     }
 
@@ -120,8 +121,8 @@ impl Cluster {
         for (id, name) in Vec::from_iter(self.pending().filter_map(remaining)) {
             self.change_job(at, id, |job, _| {
                 (job.eligible, job.accrue) = (None, None);
-                job.remove_annotation::<annotation::QosList>();
-                job.remove_annotation::<annotation::LastTried>();
+                job.details_mut().set_qos_list(None);
+                job.details_mut().set_last_tried(None);
                 job.spec_mut().qos = Some(name);
             });
             self.update_eligibility(at, id);

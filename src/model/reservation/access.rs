@@ -50,7 +50,7 @@ impl Cluster {
 
     fn overrides_reservations(&self, spec: &JobSpec) -> bool {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return crate::compat_rules::overrides_reservations(self, spec);
+            return crate::legacy::rules::overrides_reservations(self, spec);
         }
         [0, self.settings.slurm_uid].contains(&spec.uid)
     }
@@ -64,7 +64,7 @@ impl Cluster {
         partitions: &[PartitionName],
         at_start: bool,
     ) -> bool {
-        if !one.postdates_0_1_0() || one.floats.is_some() {
+        if !one.is_revised || one.floats.is_some() {
             return one.lets_in(spec);
         }
         if self.overrides_reservations(spec) {
@@ -88,22 +88,17 @@ impl Cluster {
     }
 
     /// Whether a reservation admits a user by name, group or account, whatever QOS and partition it
-    /// requires (`_validate_user_access`). If associations are enforced, one denied account of the
-    /// user is enough to exclude them.
+    /// requires (`_validate_user_access` of Slurm 26.11). Accounts count only if associations are
+    /// enforced, and then one permitted association is enough.
     pub fn is_reservation_user(&self, one: &Reservation, name: &str, gids: &[u32]) -> bool {
         if !one.permits_user(Some(name), gids) {
             return false;
         }
-        if one.accounts.is_empty() {
+        if one.accounts.is_empty() || !self.enforces_associations() {
             return !one.users.is_empty() || !one.groups.is_empty();
         }
         let mut own = self.associations().iter().enumerate().filter(|(_, it)| it.user == name);
-        match (self.enforces_associations(), denies(&one.accounts)) {
-            (true, true) => own.all(|(at, _)| self.permits_association(one, at)),
-            (true, false) => own.any(|(at, _)| self.permits_association(one, at)),
-            (false, true) => true,
-            (false, false) => own.any(|(_, it)| listed(&one.accounts, Some(&it.account))),
-        }
+        own.any(|(at, _)| self.permits_association(one, at))
     }
 
     fn enforces_associations(&self) -> bool {

@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{BitSet, Time};
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{Chosen, Cluster, GresHeld, GresPart, NodeBounds, NodeName, NodeRoom, Reservation};
+use crate::{
+    CLUSTER_VERSION_DETAILS, Chosen, Cluster, GresHeld, GresPart, NodeBounds, NodeName, NodeRoom,
+    Reservation,
+};
 
 /// Reserved cores and devices, by reservation and node.
 type Parts = BTreeMap<String, BTreeMap<NodeName, Chosen>>;

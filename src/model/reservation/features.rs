@@ -7,8 +7,7 @@ use crate::{Cluster, Constraint, Features, NodeName, Reservation};
 impl Reservation {
     /// Its `Features`, if they constrain the nodes as a set and not only one by one.
     pub(super) fn set_constraint(&self) -> Option<Constraint> {
-        let constraint =
-            Constraint::parse(self.features.as_deref().filter(|_| self.postdates_0_1_0())?)?;
+        let constraint = Constraint::parse(self.features.as_deref().filter(|_| self.is_revised)?)?;
         (!constraint.counts.is_empty() || !constraint.same.is_empty()).then_some(constraint)
     }
 }

@@ -15,7 +15,7 @@ const FIXED: u64 =
 pub type KeptLicenses = Vec<(Reservation, Vec<(String, u32)>)>;
 
 impl Cluster {
-    /// Reservations that need maintenance, for `Command::JudgeReservation`.
+    /// Reservations that need maintenance, for `Operation::EvaluateReservation`.
     pub fn reservations_to_judge(&self, now: Time) -> Vec<String> {
         let due = self.reservations.values().filter(|one| {
             self.is_prolog_due(one, now)
@@ -148,7 +148,7 @@ impl Cluster {
         }
         let running = |job: &crate::Job| {
             let named = job.spec.requests.reservation.as_ref() == Some(&wanted.name);
-            let has_ended = job.base.is_terminal() && wanted.postdates_0_1_0();
+            let has_ended = job.base.is_terminal() && wanted.is_revised;
             named && !has_ended && job.allocation.as_deref().is_some_and(crate::Allocation::is_open)
         };
         if self.holding().any(running) {

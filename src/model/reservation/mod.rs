@@ -76,9 +76,6 @@ pub mod reservation_flags {
     pub const USER_DELETE: u64 = 1 << 39;
     /// The start time may be in the past.
     pub const FORCE_START: u64 = 1 << 42;
-    pub use flurm_base::slurm::spare_bits::{FIXED_END, RESIZE, REVISED};
-    /// The flags that Slurm does not have.
-    pub const INTERNAL: u64 = REVISED | RESIZE | FIXED_END;
     /// All recurrence flags.
     pub const COMES_AGAIN: u64 = DAILY | WEEKLY | WEEKDAY | WEEKEND | HOURLY;
 }
@@ -94,6 +91,7 @@ const MAINT_HORIZON: Span = Span::secs(7 * 24 * 3_600);
 
 /// A reservation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Reservation {
     /// Its name.
     pub name: String,
@@ -161,6 +159,19 @@ pub struct Reservation {
     /// `ResvProlog` has been queued for the current occurrence.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub begun: bool,
+    /// Set by every controller. A reservation without it comes from a log of 0.1.0, and keeps that
+    /// release's rules of access, overlap and attraction.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub is_revised: bool,
+    /// In an update: nodes are added or removed until there are `nodes_wanted`.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub resizes: bool,
+    /// The end was given as `EndTime`, so it stays when the start moves.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub has_fixed_end: bool,
 }
 
 impl Reservation {
@@ -169,14 +180,9 @@ impl Reservation {
         self.flags & flag != 0
     }
 
-    /// Whether it has [`flags::REVISED`].
-    const fn postdates_0_1_0(&self) -> bool {
-        self.has(flags::REVISED)
-    }
-
     /// Whether jobs that request no reservation become its jobs if they can run in it.
     pub const fn is_magnetic(&self) -> bool {
-        self.postdates_0_1_0() && self.has(flags::MAGNETIC)
+        self.is_revised && self.has(flags::MAGNETIC)
     }
 
     /// Whether it is active at `now`.
@@ -236,7 +242,7 @@ impl Reservation {
         let ends = job.time_limit_end().or(job.start.map(|start| start + YEAR));
         let stays = ends.is_none_or(|end| end > self.start);
         let has_ended = !matches!(job.base, JobBase::Running | JobBase::Suspended);
-        let is_exempt = is_its || self.lends_to(&job.spec) || has_ended && self.postdates_0_1_0();
+        let is_exempt = is_its || self.lends_to(&job.spec) || has_ended && self.is_revised;
         stays && !is_exempt
     }
 
@@ -362,8 +368,8 @@ impl NodeBounds {
     }
 
     /// Like [`crate::node_bounds`], but also avoids reservations that begin after the job's own has
-    /// ended and within its time limit (`job_test_resv` in Slurm). `apply` does not require that,
-    /// because released logs contain such starts.
+    /// ended and within its time limit, and the other nodes of those that its own overlaps
+    /// (`job_test_resv` in Slurm). `apply` requires neither, because released logs contain such starts.
     pub fn for_whole_limit<'a>(
         reservations: impl Iterator<Item = &'a Reservation> + Clone,
         spec: &JobSpec,
@@ -386,8 +392,8 @@ impl NodeBounds {
     }
 }
 
-/// The node restrictions for a job that would start at `now`. Access to a reservation with
-/// [`flags::REVISED`] is for the caller to check, with [`crate::Cluster::reservation_admits`].
+/// The node restrictions for a job that would start at `now`. Access to a reservation that
+/// [is revised](Reservation::is_revised) is for the caller to check, with [`crate::Cluster::reservation_admits`].
 ///
 /// # Errors
 /// The pending reason, if the job's reservation is missing, inaccessible or inactive.
@@ -405,7 +411,7 @@ fn bounds_until<'a>(
     spec: &JobSpec,
     limit: Limit,
     now: Time,
-    ends_with_own: bool,
+    is_for_apply: bool,
 ) -> Result<NodeBounds, Reason> {
     let mut bounds = NodeBounds::default();
     let mut until = match limit {
@@ -416,13 +422,13 @@ fn bounds_until<'a>(
         None => None,
         Some(name) => {
             let own = reservations.clone().find(|one| one.name == *name);
-            let own = own.filter(|own| own.postdates_0_1_0() || own.lets_in(spec));
+            let own = own.filter(|own| own.is_revised || own.lets_in(spec));
             let own = own.ok_or(Reason::Reservation)?;
             if !own.has(flags::FLEX) {
                 if spec.requests.is_attracted() && until > own.end {
                     return Err(Reason::Reservation);
                 }
-                if ends_with_own {
+                if is_for_apply {
                     until = until.min(own.end);
                 }
                 let at_any_time = flurm_base::planted::is("model_starts_reserved_jobs_at_any_time");
@@ -439,15 +445,17 @@ fn bounds_until<'a>(
         }
     };
     for other in reservations {
-        let gives_way = own.is_some_and(|own| {
-            own.name == other.name
-                || own.has(flags::MAINT)
-                || (own.has(flags::OVERLAP) && !other.has(flags::MAINT))
-        });
+        let overlapping = own.filter(|own| own.has(flags::OVERLAP) && !other.has(flags::MAINT));
+        // `OVERLAP` grants only the shared nodes, which matters once `FLEX` lets a job leave them.
+        let shared = overlapping.filter(|own| own.has(flags::FLEX) && !is_for_apply);
+        let shared = shared.map_or_else(BTreeSet::new, |own| BTreeSet::from_iter(&own.nodes));
+        let unshared = || other.nodes.iter().filter(|node| !shared.contains(node));
+        let gives_way = own.is_some_and(|own| own.name == other.name || own.has(flags::MAINT))
+            || overlapping.is_some() && (shared.is_empty() || unshared().next().is_none());
         let open = own.is_none() && (other.attracts(spec, now, until) || other.lends_to(spec));
         if !gives_way && !open && other.overlaps(now, until) {
             match other.parts.is_empty() {
-                true => bounds.barred.extend(other.nodes.iter().cloned()),
+                true => bounds.barred.extend(unshared().cloned()),
                 false => bounds.parts_kept.push(other.name.clone()),
             }
         }

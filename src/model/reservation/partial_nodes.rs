@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 
 use flurm_base::BitSet;
 
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::reservation_flags as flags;
 use crate::resources::gres_select::Cores;
 use crate::{
-    Chosen, Cluster, Errno, GresRequest, GresUses, Layout, NodeName, NodeRoom, Refusal,
-    Reservation, SelectUnit,
+    CLUSTER_VERSION_DETAILS, Chosen, Cluster, Errno, GresRequest, GresUses, Layout, NodeName,
+    NodeRoom, Refusal, Reservation, SelectUnit,
 };
 
 /// Cores and GRES still to be selected.
@@ -134,7 +133,7 @@ impl Cluster {
             let rooms: BTreeMap<_, _> = rooms.iter().map(|(name, room)| (name, room)).collect();
             parts.iter_mut().for_each(|(name, part)| part.cores = rooms[name].free().clone());
         }
-        if wanted.postdates_0_1_0() {
+        if wanted.is_revised {
             parts.sort_by_key(|(name, _)| self.nodes.get(name).map(|node| node.index));
         }
         wanted.nodes = parts.iter().map(|(name, _)| name.clone()).collect();

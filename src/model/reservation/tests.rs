@@ -4,8 +4,8 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    Cluster, Command, Errno, FORMAT_VERSION, JobBase, JobSpec, Limit, NodeBounds, Reply, Requests,
-    Reservation, Start, StartRefusal, Warning, reservation_flags,
+    Cluster, Errno, FORMAT_VERSION, JobBase, JobSpec, Limit, NodeBounds, Operation, Reply,
+    Requests, Reservation, Start, StartRefusal, Warning, reservation_flags,
 };
 
 fn reserve(fixture: &Fixture, node: &str, from_s: u64, until_s: u64) -> Reservation {
@@ -21,14 +21,14 @@ fn reserve(fixture: &Fixture, node: &str, from_s: u64, until_s: u64) -> Reservat
 
 /// Creates or updates a reservation as the controller does.
 fn put(fixture: &mut Fixture, mut reservation: Reservation) -> Reply {
-    reservation.flags |= reservation_flags::REVISED;
+    reservation.is_revised = true;
     put_as_0_1_0(fixture, reservation)
 }
 
 fn put_as_0_1_0(fixture: &mut Fixture, reservation: Reservation) -> Reply {
     let (at, create) = (fixture.now, fixture.cluster.reservation(&reservation.name).is_none());
     let reservation = Box::new(reservation);
-    fixture.apply(&Command::PutReservation { at, by: ROOT, create, reservation }).reply
+    fixture.apply(&Operation::PutReservation { by: ROOT, create, reservation }.at(at)).reply
 }
 
 fn refused(errno: Errno, reply: &Reply) -> bool {
@@ -54,7 +54,7 @@ fn starts(fixture: &mut Fixture, id: JobId, node: &str) -> Result<(), StartRefus
 /// The job's state after a time limit check.
 fn check_time_limit(fixture: &mut Fixture, job: JobId) -> JobBase {
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    fixture.apply(&Command::TimeLimitReached { at, job, attempt });
+    fixture.apply(&Operation::TimeLimitReached { job, attempt }.at(at));
     fixture.job(job).base
 }
 
@@ -89,11 +89,11 @@ fn its_own_jobs_run_within_it() {
     assert_eq!(starts(&mut fixture, bobs, "n2"), Err(StartRefusal::Node));
     assert_eq!(starts(&mut fixture, bobs, "n1"), Ok(()));
     let at = fixture.now;
-    let delete = Command::DeleteReservation { at, by: ROOT, name: "r".into() };
+    let delete = Operation::DeleteReservation { by: ROOT, name: "r".into() }.at(at);
     assert!(refused(Errno::ReservationBusy, &fixture.apply(&delete).reply));
     fixture.passes(1_300);
     let at = fixture.now;
-    let over = Command::ReservationOver { at, name: "r".into() };
+    let over = Operation::ReservationOver { name: "r".into() }.at(at);
     assert_eq!(fixture.apply(&over).reply, Reply::Done);
     assert!(fixture.cluster.reservation("r").is_none());
     assert_eq!(fixture.job(waits).reason.text(), "ReservationDeleted");
@@ -125,7 +125,7 @@ fn a_job_that_names_several_reservations_runs_in_any_of_them() {
     assert_eq!(starts(&mut fixture, second, "n1"), Ok(()));
     fixture.passes(700);
     for name in ["r", "s"] {
-        let over = Command::ReservationOver { at: fixture.now, name: name.into() };
+        let over = Operation::ReservationOver { name: name.into() }.at(fixture.now);
         assert_eq!(fixture.apply(&over).reply, Reply::Done);
         let waits = fixture.job(third);
         let left = if name == "r" { (Some("s"), false) } else { (None, true) };
@@ -150,7 +150,7 @@ fn jobs_end_after_the_reservation_and_resv_over_run() {
     let jobs = [without, long].map(|spec| fixture.try_submit(spec).unwrap());
     jobs.iter().for_each(|job| assert_eq!(starts(&mut fixture, *job, "n1"), Ok(())));
     fixture.passes(600);
-    let over = Command::ReservationOver { at: fixture.now, name: "r".into() };
+    let over = Operation::ReservationOver { name: "r".into() }.at(fixture.now);
     assert_eq!(fixture.apply(&over).reply, Reply::Done);
     assert_eq!(jobs.map(|job| check_time_limit(&mut fixture, job)), [JobBase::Running; 2]);
     fixture.passes(120);
@@ -166,7 +166,7 @@ fn a_suspended_job_outlasts_its_reservation_until_it_resumes() {
     assert_eq!(starts(&mut fixture, job, "n1"), Ok(()));
     assert_eq!(fixture.suspends(job), Reply::Done);
     fixture.passes(700);
-    fixture.apply(&Command::ReservationOver { at: fixture.now, name: "r".into() });
+    fixture.apply(&Operation::ReservationOver { name: "r".into() }.at(fixture.now));
     assert_eq!(check_time_limit(&mut fixture, job), JobBase::Suspended);
     fixture.resumes(job);
     assert_eq!(check_time_limit(&mut fixture, job), JobBase::Timeout);
@@ -204,7 +204,7 @@ fn max_start_delay_lends_nodes() {
     let preempts = |fixture: &mut Fixture, job, attempt| {
         let (at, partition) = (fixture.now, fixture.job(borrower).partition.clone());
         let victims = vec![(borrower, fixture.attempt(borrower))];
-        fixture.apply(&Command::Preempt { at, job, attempt, partition, victims }).reply
+        fixture.apply(&Operation::Preempt { job, attempt, partition, victims }.at(at)).reply
     };
     let stranger = fixture.attempt(others[0]);
     assert_eq!(preempts(&mut fixture, others[0], stranger), Reply::Stale, "it is not the lender's");
@@ -254,7 +254,7 @@ fn a_daily_reservation_comes_again() {
         "it comes in half an hour"
     );
     assert_eq!(
-        fixture.apply(&Command::ReservationOver { at, name: "r".into() }).reply,
+        fixture.apply(&Operation::ReservationOver { name: "r".into() }.at(at)).reply,
         Reply::Done
     );
     let next = fixture.cluster.reservation("r").unwrap().start;
@@ -275,7 +275,7 @@ fn an_hourly_reservation_comes_again() {
     let long = fixture.try_submit(of("alice", None, 60)).unwrap();
     assert_eq!(starts(&mut fixture, long, "n1"), Err(StartRefusal::Node));
     assert_eq!(
-        fixture.apply(&Command::ReservationOver { at, name: "r".into() }).reply,
+        fixture.apply(&Operation::ReservationOver { name: "r".into() }.at(at)).reply,
         Reply::Done
     );
     assert_eq!(fixture.cluster.reservation("r").unwrap().start.since(start).as_secs(), 3_600);
@@ -311,7 +311,7 @@ fn no_hold_jobs_after_flag_prevents_holds() {
     fixture.passes(60);
     assert_eq!(starts(&mut fixture, job, "n1"), Err(StartRefusal::NotPending), "it is too late");
     let at = fixture.now;
-    fixture.apply(&Command::ReservationOver { at, name: "r".into() });
+    fixture.apply(&Operation::ReservationOver { name: "r".into() }.at(at));
     assert_eq!(starts(&mut fixture, job, "n1"), Ok(()));
 }
 
@@ -335,7 +335,7 @@ fn nodes_that_fail_or_are_taken_are_replaced_by_idle_ones() {
     let evaluate = |fixture: &mut Fixture| {
         assert_eq!(fixture.cluster.reservations_to_judge(fixture.now), ["r"]);
         let (at, name) = (fixture.now, String::from("r"));
-        fixture.apply(&Command::JudgeReservation { at, name }).reply
+        fixture.apply(&Operation::EvaluateReservation { name }.at(at)).reply
     };
     assert_eq!(evaluate(&mut fixture), Reply::Done);
     assert_eq!(nodes(&fixture), "n3 n4");
@@ -357,7 +357,7 @@ fn a_reservation_without_jobs_ends_or_moves_on() {
     };
     let evaluate = |fixture: &mut Fixture| {
         let (at, name) = (fixture.now, String::from("r"));
-        fixture.apply(&Command::JudgeReservation { at, name }).reply
+        fixture.apply(&Operation::EvaluateReservation { name }.at(at)).reply
     };
     let once = purge(&fixture, 0);
     put(&mut fixture, once);

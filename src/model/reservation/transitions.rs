@@ -4,10 +4,9 @@ use flurm_base::{JobId, Span, Time};
 
 use super::{PERIODS_MAX, Reservation, reservation_flags as flags};
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Constraint, Errno, Event, Hold, Job, JobBase, JobFlags,
-    JobSpec, Node, NodeFlags, NodeName, Reason, Refusal, Reply, annotation,
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Constraint, Errno, Event, Hold, Job,
+    JobBase, JobFlags, JobSpec, Node, NodeFlags, NodeName, Reason, Refusal, Reply,
 };
 
 /// Maximum number of reservations.
@@ -41,7 +40,7 @@ impl Cluster {
         times.filter(|at| *at > now).min()
     }
 
-    /// Reservations past their end time, for `Command::ReservationOver`.
+    /// Reservations past their end time, for `Operation::ReservationOver`.
     pub fn reservations_over(&self, now: Time) -> Vec<String> {
         let ends = |one: &&Reservation| one.floats.is_none_or(|(_, lasts)| lasts.is_none());
         // Testing a job advances a recurring one within that second.
@@ -120,7 +119,7 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    /// Dry run of the selection for [`crate::Command::PutReservation`].
+    /// Dry run of the selection for [`crate::Operation::PutReservation`].
     ///
     /// # Errors
     /// If the nodes, cores or devices are not free at the reservation's time.
@@ -139,8 +138,8 @@ impl Cluster {
     /// Selects a reservation's nodes, cores and devices, or validates those that it has.
     fn place_reservation(&self, wanted: &mut Reservation) -> Result<(), Refusal> {
         let follows_26_05 = self.version() >= CLUSTER_VERSION_LIMITS;
-        if follows_26_05 && wanted.has(flags::RESIZE) {
-            wanted.flags &= !flags::RESIZE;
+        if follows_26_05 && wanted.resizes {
+            wanted.resizes = false;
             self.resize_reservation(wanted)?;
         }
         let has_nodes = !wanted.nodes.is_empty() || wanted.nodes_wanted > 0 || wanted.is_partial();
@@ -166,7 +165,7 @@ impl Cluster {
                 return Err(Refusal::from(Errno::InvalidNodeName));
             }
             let excludes = |other: &&Reservation| {
-                !wanted.postdates_0_1_0() || !other.has(flags::MAINT | flags::OVERLAP)
+                !wanted.is_revised || !other.has(flags::MAINT | flags::OVERLAP)
             };
             let conflict = self.holders(wanted, name).find(excludes);
             if let Some(other) = conflict.filter(|_| !wanted.has(flags::MAINT | flags::OVERLAP)) {
@@ -196,8 +195,7 @@ impl Cluster {
     /// Whether another reservation keeps `node` from being selected. As in Slurm, a partial-node
     /// reservation is not a conflict: jobs get what both leave.
     pub(crate) fn is_reserved_by_other(&self, wanted: &Reservation, node: &NodeName) -> bool {
-        let excludes =
-            |other: &Reservation| !wanted.postdates_0_1_0() || !other.has(flags::OVERLAP);
+        let excludes = |other: &Reservation| !wanted.is_revised || !other.has(flags::OVERLAP);
         !wanted.has(flags::MAINT | flags::OVERLAP) && self.holders(wanted, node).any(excludes)
     }
 
@@ -217,7 +215,7 @@ impl Cluster {
     /// Whether two reservations overlap in time.
     pub(crate) fn overlap_in_time(&self, one: &Reservation, other: &Reservation) -> bool {
         let meet = || other.overlaps(one.start, one.end) || one.overlaps(other.start, other.end);
-        match one.postdates_0_1_0() {
+        match one.is_revised {
             true => !one.is_long_before(other) && (meet() || one.recurs_with(other)),
             false => meet(),
         }
@@ -278,7 +276,7 @@ impl Cluster {
             let text = format!("only {} of {count} nodes are free at that time", nodes.len());
             return Err(Refusal::new(Errno::NodesBusy, text));
         }
-        if wanted.postdates_0_1_0() {
+        if wanted.is_revised {
             nodes.sort_by_key(|name| self.nodes.get(name).map(|node| node.index));
         }
         Ok(nodes)
@@ -300,7 +298,7 @@ impl Cluster {
 
     /// Sorts unreserved nodes first, then those of `OVERLAP` reservations (`_select_nodes`).
     pub(crate) fn prefer_unreserved(&self, wanted: &Reservation, nodes: &mut [NodeName]) {
-        if wanted.postdates_0_1_0() {
+        if wanted.is_revised {
             let is_exclusive = |other: &Reservation| !other.has(flags::OVERLAP);
             nodes.sort_by_cached_key(|name| self.holders(wanted, name).map(is_exclusive).max());
         }
@@ -338,7 +336,7 @@ impl Cluster {
             return Err(Refusal::from(Errno::ReservationInvalid));
         };
         let uses = |job: &Job| {
-            let completes = job.flags.has(JobFlags::COMPLETING) && !one.postdates_0_1_0();
+            let completes = job.flags.has(JobFlags::COMPLETING) && !one.is_revised;
             let open = !job.base.is_terminal() || completes;
             open && job.reservations().any(|own| own == name)
         };
@@ -396,7 +394,7 @@ impl Cluster {
         for id in running {
             flurm_base::sometimes!("a job ran when its reservation ended");
             self.change_job(at, id, |job, _| job.leaves_by = leaves_by);
-            self.set_annotation::<annotation::SparedWhileSuspended>(at, id, ());
+            self.change_details(at, id, |it| it.set_spared_while_suspended(true));
             cx.events.push(Event::JobChanged(id));
         }
     }

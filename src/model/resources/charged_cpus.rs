@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Time};
 
-use crate::values::UnusedCpus;
+use crate::job::details::UnusedCpus;
 use crate::{
     Amounts, CLUSTER_VERSION_LIMITS, Cluster, CoreMap, Job, JobSpec, Node, NodeAllocation,
-    NodeName, Placement, SelectUnit, annotation,
+    NodeName, Placement, SelectUnit,
 };
 
 fn socket_cpus(map: &CoreMap) -> u32 {
@@ -19,10 +19,10 @@ fn socket_cpus(map: &CoreMap) -> u32 {
 impl Job {
     /// The CPUs that the job is charged for beyond those of its allocation.
     pub(crate) fn unused_cpus(&self) -> u64 {
-        let Some(unused) = self.spec.requests.get::<annotation::UnusedCpus>() else { return 0 };
-        let others = BTreeMap::from_iter(unused.others);
+        let Some(unused) = &self.details().unused_cpus else { return 0 };
+        let others = BTreeMap::from_iter(unused.others.iter().map(|(name, count)| (name, *count)));
         let shares = self.allocation.iter().flat_map(|all| &all.shares);
-        shares.map(|share| others.get(share.node.as_str()).unwrap_or(&unused.usual)).sum()
+        shares.map(|share| others.get(&share.node).unwrap_or(&unused.usual)).sum()
     }
 }
 
@@ -75,13 +75,12 @@ impl Cluster {
         let job = Arc::clone(&self.jobs.records()[&id]);
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
         let mut counts =
-            shares.map(|it| (it.node.as_str(), u64::from(self.charged_cpus(it) - it.cpus)));
+            shares.map(|it| (it.node.clone(), u64::from(self.charged_cpus(it) - it.cpus)));
         let usual = counts.next().map_or(0, |(_, count)| count);
         let unused = UnusedCpus { usual, others: counts.filter(|it| it.1 != usual).collect() };
-        if usual == 0 && unused.others.is_empty() {
-            self.remove_annotation::<annotation::UnusedCpus>(at, id);
-        } else if job.spec.requests.get::<annotation::UnusedCpus>().as_ref() != Some(&unused) {
-            self.set_annotation::<annotation::UnusedCpus>(at, id, unused);
+        let unused = (usual != 0 || !unused.others.is_empty()).then(|| Box::new(unused));
+        if job.details().unused_cpus != unused {
+            self.change_details(at, id, |it| it.set_unused_cpus(unused));
         }
     }
 }

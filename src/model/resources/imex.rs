@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 
 use flurm_base::{Time, hostlist};
 
-use crate::values::Channels;
-use crate::{Cluster, Job, JobSpec, Node, Start, annotation, extension};
+use crate::job::details::Channels;
+use crate::{Cluster, Job, JobSpec, Node, Start};
 
 impl Job {
     /// The channels of the job's last start, each with the hostlist that it is limited to.
     pub fn imex_channels(&self) -> impl Iterator<Item = (u32, Option<&str>)> {
-        self.spec.requests.get::<annotation::ImexChannels>().into_iter().flat_map(|all| all.0)
+        let all = self.details().imex_channels.iter().flat_map(|all| &all.0);
+        all.map(|(id, nodes)| (*id, nodes.as_deref()))
     }
 }
 
@@ -29,7 +30,7 @@ impl Cluster {
     }
 
     fn imex_channel_count(&self) -> Option<u32> {
-        self.applied_setting::<extension::ImexChannels>()
+        self.settings.fabric.imex_channels.filter(|_| crate::legacy::rules::heeds_fabric(self))
     }
 
     /// The segment size of a job with `--network=unique-channel-per-segment`.
@@ -47,11 +48,9 @@ impl Cluster {
         let job = &self.jobs[&start.job];
         let Some(count) = self.imex_channel_count() else {
             if job.imex_channels().next().is_some() {
-                self.set_annotation::<annotation::ImexChannels>(
-                    at,
-                    start.job,
-                    Channels(Vec::new()),
-                );
+                self.change_details(at, start.job, |it| {
+                    it.set_imex_channels(Some(Channels(Vec::new())))
+                });
             }
             return;
         };
@@ -69,7 +68,6 @@ impl Cluster {
                 free.zip(nodes.chunks(size)).map(|(id, all)| (id, Some(names(all)))).collect()
             }
         };
-        let channels = channels.iter().map(|(id, nodes)| (*id, nodes.as_deref())).collect();
-        self.set_annotation::<annotation::ImexChannels>(at, start.job, Channels(channels));
+        self.change_details(at, start.job, |it| it.set_imex_channels(Some(Channels(channels))));
     }
 }

@@ -9,7 +9,6 @@ const PREEMPT_MODE_OFF: u16 = 0;
 
 /// The `OverSubscribe` rule for CPUs that are allocated in another partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Overlap {
     /// They do not count towards the job's `OverSubscribe` limit.
     Ignored,

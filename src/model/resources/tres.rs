@@ -176,15 +176,6 @@ impl Cluster {
         all
     }
 
-    /// The GRES that are allocated on a node.
-    pub fn allocated_gres(&self, node: &str) -> Amounts {
-        let mut all = Amounts::default();
-        for ((name, kind), used) in self.gres_use(node).into_iter().flatten() {
-            all.add_gres(name, kind.as_deref(), used.count);
-        }
-        all
-    }
-
     /// Billing in thousandths (`calc_job_billable_tres`, `assoc_mgr_tres_weighted`): the sum of
     /// TRES weighted by the partition's `TRESBillingWeights`. `MAX_TRES` takes the highest node
     /// TRES plus the global ones. Without weights it is the CPU count.

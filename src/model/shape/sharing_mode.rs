@@ -1,6 +1,6 @@
 //! The sharing mode of a job, as clients and accounting records show it.
 
-use crate::{Cluster, Job, OverSubscribe, SelectUnit, Sharing, extension};
+use crate::{Cluster, Job, OverSubscribe, SelectUnit, Sharing};
 
 impl Cluster {
     /// The job's own sharing mode, which its partition overrides once it has started.
@@ -29,8 +29,7 @@ impl Cluster {
         let mode = conf.map_or(OverSubscribe::No, |conf| conf.over_subscribe);
         let by_user = conf.is_some_and(|conf| conf.exclusive_user).then_some(Sharing::User);
         let by_node = (mode == OverSubscribe::Exclusive).then_some(Sharing::Exclusive);
-        let by_block = self.setting::<extension::ExclusiveTopology>(&job.partition);
-        let by_block = by_block.map(|()| Sharing::Topology);
+        let by_block = self.has_exclusive_topology(&job.partition).then_some(Sharing::Topology);
         (self.own_sharing(job, mode).or(by_block).or(by_user).or(by_node), mode)
     }
 

@@ -14,7 +14,7 @@ use crate::cluster::apply::{Context, Outcome};
 use crate::cluster::check::Violation;
 use crate::cluster::data::step_bytes;
 use crate::shape::step::StepOptions;
-use crate::{Cluster, Command, Errno, JobBase, Reply, StepSpec, prolog_flags, step_flags};
+use crate::{Cluster, Errno, JobBase, Reply, StepSpec, prolog_flags, step_flags};
 
 /// Maximum number of swait clients of a job, as in Slurm.
 const SUBSCRIBERS_MAX: usize = 64;
@@ -24,7 +24,6 @@ const TRIES_MAX: usize = 32;
 
 /// How to launch a step: srun's launch parameters in the wire format of 26.05. Opaque to the model.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StepLaunch(#[serde(with = "codec::bytes")] pub Vec<u8>);
 
 impl From<Vec<u8>> for StepLaunch {
@@ -38,24 +37,13 @@ pub type Subscriber = (String, u16);
 
 /// A command about the asynchronous steps of a job. Stored: append variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum AsyncChange {
-    /// For [`Command::PlaceStep`]: the step is queued if it has to wait, and launched by the leader.
-    Submit(Arc<StepLaunch>),
     /// These steps of an attempt have reached all their nodes. Also tries the job's queued steps.
     Launched(JobId, AttemptId, Vec<u32>),
     /// An swait waits for the steps of a job.
     Subscribe(JobId, Subscriber),
     /// These clients have been notified, or are unreachable.
     Notified(JobId, Vec<Subscriber>),
-}
-
-impl AsyncChange {
-    /// The command for any change but [`Self::Submit`].
-    pub fn command(self, at: Time) -> Command {
-        let replaced = Command::OfCluster { at, act: crate::ClusterAct::PurgeExpired };
-        replaced.with(crate::Addition::AsyncSteps(self))
-    }
 }
 
 /// A step that waits for resources of its job. Stored: append fields.
@@ -177,17 +165,8 @@ impl Cluster {
         &mut self,
         cx: &mut Context<'_>,
         change: &AsyncChange,
-        command: &Command,
     ) -> Outcome {
         match change {
-            AsyncChange::Submit(launch) => {
-                let Command::PlaceStep { job, spec, options, .. } = command else {
-                    return Err(Errno::NotSupported.into());
-                };
-                let (spec, options) = (Arc::new((**spec).clone()), (**options).clone());
-                let step = QueuedStep { spec, options, launch: Arc::clone(launch) };
-                return self.submit_async_step(cx, *job, step);
-            }
             AsyncChange::Launched(job, attempt, steps) => {
                 if self.job(*job).is_none_or(|job| job.attempt != *attempt) {
                     return Ok(Reply::Stale);
@@ -211,7 +190,17 @@ impl Cluster {
         Ok(Reply::Done)
     }
 
-    fn submit_async_step(&mut self, cx: &mut Context<'_>, id: JobId, step: QueuedStep) -> Outcome {
+    /// Places a step of `srun --async`, or queues it if it has to wait.
+    pub(crate) fn submit_async_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: JobId,
+        spec: &StepSpec,
+        options: &StepOptions,
+        launch: &Arc<StepLaunch>,
+    ) -> Outcome {
+        let (spec, options, launch) = (Arc::new(spec.clone()), options.clone(), Arc::clone(launch));
+        let step = QueuedStep { spec, options, launch };
         check_runs(self.find_job(id)?)?;
         let number = self.new_step_id(id, &step.spec)?;
         let outcome = self.start_async_step(cx, id, number, &step);

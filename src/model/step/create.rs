@@ -6,11 +6,10 @@ use flurm_base::steps::{COMPONENTS_MAX, WITH_COMPONENTS, of_component, split};
 use flurm_base::{JobId, RequestKey, Span, Time};
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::shape::step::{JobResources, NotPlaced, StepOptions, place};
 use crate::{
-    Cluster, Errno, Event, INTERACTIVE_STEP, Job, JobBase, Refusal, Reply, Step, StepDetails,
-    StepSpec, compat_rules, step_flags,
+    CLUSTER_VERSION_DETAILS, Cluster, Errno, Event, INTERACTIVE_STEP, Job, JobBase, Refusal, Reply,
+    Step, StepDetails, StepSpec, legacy, step_flags,
 };
 
 /// Default `MaxStepCount`: steps over a job's lifetime.
@@ -75,7 +74,7 @@ impl Cluster {
         let (mut details, mut next_node) =
             (StepDetails::default(), self.step_details.next_node(id));
         let (spec, parts, cpus_per_task) = match options {
-            None => compat_rules::place_step(self, job, spec)?,
+            None => legacy::rules::place_step(self, job, spec)?,
             Some(options) => match place(&JobResources::of(self, job), spec, options) {
                 Err(NotPlaced::Refused(errno)) => return Err(errno.into()),
                 Err(NotPlaced::Failed { errno, next_node }) => {
@@ -160,14 +159,7 @@ impl Cluster {
         });
     }
 
-    /// Whether a [`Command::CreateStep`](crate::Command) that found resources busy would fit.
-    pub fn has_room_for_step(&self, id: JobId, spec: &StepSpec) -> bool {
-        let job = self.jobs.get(&id).filter(|job| job.base == JobBase::Running);
-        let placed = job.and_then(|job| compat_rules::place_step(self, job, spec).ok());
-        placed.is_some_and(|(spec, parts, _)| self.ports_for(id, &spec, &parts).is_ok())
-    }
-
-    /// Whether a [`Command::PlaceStep`](crate::Command) would find nodes or ports busy.
+    /// Whether a [`Operation::PlaceStep`](crate::Command) would find nodes or ports busy.
     pub fn is_step_blocked(&self, id: JobId, spec: &StepSpec, options: &StepOptions) -> bool {
         let Some(job) = self.jobs.get(&id).filter(|job| job.base == JobBase::Running) else {
             return false;

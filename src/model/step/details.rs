@@ -11,7 +11,6 @@ use crate::cluster::check::Violation;
 
 /// The values of a step that [`Step`](crate::Step) does not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StepDetails {
     /// The CPUs per task on each node with `--cpus-per-gpu`, and otherwise empty.
     pub cpus_per_task: Vec<u16>,
@@ -21,7 +20,6 @@ pub struct StepDetails {
 
 /// A step that waits for resources of its job. Stored: append fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PendingStep {
     /// Its srun's host.
     pub host: String,

@@ -5,17 +5,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use flurm_base::slurm::signal::SIG_TIME_LIMIT;
-use flurm_base::{AttemptId, JobId, RequestKey, Time};
+use flurm_base::{AttemptId, JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
 use crate::cluster::check::Violation;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::control::SIGNALS_MAX;
 use crate::job::lifecycle::Ending;
 use crate::signals::SIGKILL;
 use crate::{
-    Actor, Addition, AllocClient, AllocationNotice, Cluster, EndCause, Errno, Event, Job, JobBase,
-    JobSpec, JobSteps, Limit, NodeName, Order, Reason, Refusal, Reply, SignalRequest, Step,
+    Actor, AllocClient, AllocationNotice, CLUSTER_VERSION_DETAILS, Cluster, EndCause, Errno, Event,
+    Job, JobBase, JobSteps, Limit, NodeName, Order, Reason, Refusal, Reply, SignalRequest, Step,
 };
 
 impl Cluster {
@@ -29,7 +28,7 @@ impl Cluster {
         self.steps.get(&job)?.running.get(&number)
     }
 
-    /// Steps past their time limit, for `Command::StepTimeLimitReached`.
+    /// Steps past their time limit, for `Operation::StepTimeLimitReached`.
     pub fn step_limits_reached(&self, now: Time) -> Vec<(JobId, AttemptId, u32)> {
         let due = self.index.step_limits.iter().take_while(|(at, _)| *at <= now);
         let of_job = |(_, id): &(Time, JobId)| {
@@ -87,19 +86,6 @@ impl Cluster {
         }
         self.updated.jobs = self.updated.jobs.max(at);
         result
-    }
-
-    pub(crate) fn allocate(
-        &mut self,
-        cx: &mut Context<'_>,
-        key: Option<RequestKey>,
-        by: Actor,
-        spec: &JobSpec,
-        client: &AllocClient,
-    ) -> Outcome {
-        let reply = self.submit(cx, key, by, spec)?;
-        self.attach_client(cx.at, &reply, client);
-        Ok(reply)
     }
 
     /// Records the client of an allocation that `reply` has accepted.
@@ -376,8 +362,8 @@ impl Cluster {
         cx: &mut Context<'_>,
         id: JobId,
         number: u32,
-        signal: u16,
-        flags: u16,
+        (signal, flags): (u16, u16),
+        killer: Option<u32>,
     ) -> Outcome {
         let job = self.find_job(id)?;
         if job.base.is_terminal() {
@@ -398,8 +384,8 @@ impl Cluster {
             let step = steps.running.get_mut(&number).expect("looked up above");
             push_signal(step, cx.at, signal, flags);
         });
-        if let Some(Addition::StepKiller(uid)) = cx.addition {
-            self.record_step_killer(id, number, *uid);
+        if let Some(uid) = killer {
+            self.record_step_killer(id, number, uid);
         }
         cx.events.push(Event::StepChanged(id, number));
         Ok(Reply::Done)

@@ -49,7 +49,6 @@ pub mod step_flags {
     pub const KILL_ON_BAD_EXIT: u32 = 1 << 11;
     /// `--async`: the leader launches the step.
     pub const ASYNC: u32 = 1 << 12;
-    pub use flurm_base::slurm::spare_bits::IMPLIED_CPUS;
 }
 
 /// Where the srun or salloc of an allocation listens.
@@ -76,6 +75,7 @@ pub enum AllocationNotice {
 
 /// A step request from srun.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct StepSpec {
     /// The requested step ID; `None` uses the next.
     pub number: Option<u32>,
@@ -139,6 +139,10 @@ pub struct StepSpec {
     /// Component index of a heterogeneous step within a non-heterogeneous job.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub component: Option<u32>,
+    /// The controller has set the CPUs per task, and srun does not know them.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub has_implied_cpus: bool,
 }
 
 /// A step's TRES options as written, for display.

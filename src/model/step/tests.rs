@@ -4,8 +4,8 @@ use flurm_base::{JobId, RequestKey, Span, steps};
 
 use crate::test_support::{ALICE, Fixture, ROOT, SHAPE_VERSIONS, name, spec};
 use crate::{
-    AllocClient, AllocationNotice, CLUSTER_VERSION_SHAPES, Cluster, Command, Errno, JobSpec, Limit,
-    Memory, Reply, Size, StepSpec, step_flags,
+    AllocClient, AllocationNotice, CLUSTER_VERSION_SHAPES, Cluster, Errno, JobSpec, Limit, Memory,
+    Operation, Reply, Size, StepSpec, step_flags,
 };
 
 const WHOLE: u32 = step_flags::WHOLE;
@@ -26,7 +26,9 @@ fn allocation(fixture: &mut Fixture, nodes: &[&str]) -> JobId {
     let memory = Some(Memory::PerNode(4_000));
     let spec = Box::new(JobSpec { batch: None, size: Size { memory, ..size }, ..spec() });
     let (at, key) = (fixture.now, None);
-    let command = Command::Allocate { at, key, by: ALICE, spec, client: Box::new(client()) };
+    let command =
+        Operation::Allocate { key, by: ALICE, spec, client: Box::new(client()), clusters: None }
+            .at(at);
     let Reply::Submitted { job, .. } = fixture.apply(&command).reply else {
         panic!("not accepted")
     };
@@ -67,7 +69,9 @@ fn tasks(fixture: &Fixture, job: JobId, step: u32) -> Vec<Vec<u32>> {
 fn ends(fixture: &mut Fixture, job: JobId, step: u32, part: u32, status: u32) -> Reply {
     let (at, attempt) = (fixture.now, fixture.attempt(job));
     let range = (part, part);
-    fixture.apply(&Command::StepPartEnded { at, job, attempt, step, range, status }).reply
+    fixture
+        .apply(&Operation::StepPartEnded { job, attempt, step, range, status, usage: None }.at(at))
+        .reply
 }
 
 #[test]
@@ -104,10 +108,13 @@ fn a_step_waits_until_another_has_given_its_cpus_back() {
         assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::NodesBusy));
         let has_room = |fixture: &Fixture| match fixture.step_command(job, None, wants(1, 1, WHOLE))
         {
-            Ok(Command::PlaceStep { spec, options, .. }) => {
-                !fixture.cluster.is_step_blocked(job, &spec, &options)
+            Ok(crate::Command {
+                operation: Operation::PlaceStep { spec, options: Some(options), .. },
+                ..
+            }) => !fixture.cluster.is_step_blocked(job, &spec, &options),
+            older => {
+                !matches!(fixture.cluster.clone().apply(&older.unwrap()).reply, Reply::Refused(_))
             }
-            _ => fixture.cluster.has_room_for_step(job, &wants(1, 1, WHOLE)),
         };
         assert!(!has_room(&fixture));
         let over = creates(&mut fixture, job, wants(1, 1, step_flags::OVERLAP)).unwrap();
@@ -207,7 +214,7 @@ fn job_end_removes_steps_and_notifies_the_client() {
     creates(&mut fixture, job, wants(1, 1, WHOLE)).unwrap();
     assert_eq!(fixture.orders(), [format!("notify {job} Allocated")]);
     let at = fixture.now;
-    let delivered = |news| Command::NewsTold { at, job, attempt, news };
+    let delivered = |news| Operation::NoticeDelivered { job, attempt, news }.at(at);
     assert_eq!(fixture.apply(&delivered(AllocationNotice::Allocated)).reply, Reply::Done);
     assert_eq!(fixture.apply(&delivered(AllocationNotice::Allocated)).reply, Reply::Stale);
     fixture.cancels(job, ROOT);
@@ -224,7 +231,7 @@ fn an_allocation_ends_with_the_status_of_its_client() {
     let mut fixture = Fixture::new(1);
     let job = allocation(&mut fixture, &["n1"]);
     let at = fixture.now;
-    fixture.apply(&Command::AllocationOver { at, job, by: ALICE, status: 3 << 8 });
+    fixture.apply(&Operation::AllocationOver { job, by: ALICE, status: 3 << 8 }.at(at));
     assert_eq!(
         (fixture.state(job).as_str(), fixture.job(job).exit_status),
         ("Failed+COMPLETING", 768)
@@ -233,7 +240,14 @@ fn an_allocation_ends_with_the_status_of_its_client() {
 
 fn requests_allocation(fixture: &mut Fixture) -> JobId {
     let (at, spec) = (fixture.now, Box::new(JobSpec { batch: None, ..spec() }));
-    let command = Command::Allocate { at, key: None, by: ALICE, spec, client: Box::new(client()) };
+    let command = Operation::Allocate {
+        key: None,
+        by: ALICE,
+        spec,
+        client: Box::new(client()),
+        clusters: None,
+    }
+    .at(at);
     let Reply::Submitted { job, .. } = fixture.apply(&command).reply else { panic!("refused") };
     job
 }
@@ -245,7 +259,8 @@ fn the_client_of_a_cancelled_pending_allocation_is_notified() {
     fixture.cancels(job, ROOT);
     assert_eq!(fixture.orders(), [format!("notify {job} Over")]);
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    fixture.apply(&Command::NewsTold { at, job, attempt, news: AllocationNotice::Over });
+    fixture
+        .apply(&Operation::NoticeDelivered { job, attempt, news: AllocationNotice::Over }.at(at));
     assert_eq!(fixture.cluster.steps_of(job), None);
 }
 
@@ -266,7 +281,7 @@ fn a_cancelled_allocation_keeps_the_first_status_of_its_client() {
     fixture.cancels(job, ROOT);
     fixture.epilog(job, "n1");
     for status in [15, 9] {
-        fixture.apply(&Command::AllocationOver { at: fixture.now, job, by: ALICE, status });
+        fixture.apply(&Operation::AllocationOver { job, by: ALICE, status }.at(fixture.now));
         assert_eq!((fixture.state(job).as_str(), fixture.job(job).exit_status), ("Cancelled", 15));
     }
 }
@@ -289,7 +304,7 @@ fn a_failed_node_kills_the_steps_without_no_kill() {
 fn the_reason_describes_a_real_time_signal() {
     let mut fixture = Fixture::new(1);
     let job = allocation(&mut fixture, &["n1"]);
-    fixture.apply(&Command::AllocationOver { at: fixture.now, job, by: ALICE, status: 4022 });
+    fixture.apply(&Operation::AllocationOver { job, by: ALICE, status: 4022 }.at(fixture.now));
     assert_eq!(fixture.job(job).reason_text, "RaisedSignal:54(Real-time signal 20)");
 }
 
@@ -299,7 +314,7 @@ fn a_step_gets_another_time_limit_while_it_runs() {
     let job = allocation(&mut fixture, &["n1"]);
     let step = creates(&mut fixture, job, wants(1, 1, 0)).unwrap();
     let limit =
-        |step| Command::UpdateStep { at: fixture.now, job, step, time_limit: Limit::Max(1) };
+        |step| Operation::UpdateStep { job, step, time_limit: Limit::Max(1) }.at(fixture.now);
     let (all, other) = (limit(None), limit(Some(step + 1)));
     assert_eq!(fixture.cluster.step_limit_next(), None);
     let Reply::Refused(refusal) = fixture.apply(&other).reply else {
@@ -321,7 +336,7 @@ fn a_step_past_its_time_limit_is_ended_once() {
     fixture.passes(60);
     assert_eq!(fixture.cluster.step_limits_reached(fixture.now), [(job, attempt, step)]);
     let at = fixture.now;
-    fixture.apply(&Command::StepTimeLimitReached { at, job, attempt, step });
+    fixture.apply(&Operation::StepTimeLimitReached { job, attempt, step }.at(at));
     assert_eq!(fixture.cluster.step_limits_reached(fixture.now + Span::secs(9)), []);
     assert!(fixture.orders().contains(&format!("signal {job}.{step} 996")));
 }
@@ -365,9 +380,9 @@ fn commands_on_all_steps_of_a_job_take_linear_time() {
     }
     let (at, attempt) = (fixture.now, fixture.attempt(job));
     for command in [
-        Command::UpdateStep { at, job, step: None, time_limit: Limit::Max(5) },
-        Command::Kill { at, job, by: ALICE, signal: 9, flags: 0 },
-        Command::EpilogComplete { at, job, attempt, node: name("n1"), rc: 0 },
+        Operation::UpdateStep { job, step: None, time_limit: Limit::Max(5) }.at(at),
+        Operation::Kill { job, by: ALICE, signal: 9, flags: 0 }.at(at),
+        Operation::EpilogComplete { job, attempt, node: name("n1"), rc: 0 }.at(at),
     ] {
         let (applied, _) = flurm_base::work::limit(1_000, || fixture.cluster.apply(&command));
         assert_eq!(applied.reply, Reply::Done);
@@ -398,7 +413,8 @@ fn the_steps_of_a_suspended_job_take_no_signal() {
     let job = allocation(&mut fixture, &["n1"]);
     let step = creates(&mut fixture, job, wants(1, 1, WHOLE)).unwrap();
     assert_eq!(fixture.suspends(job), Reply::Done);
-    let kill = Command::SignalStep { at: fixture.now, job, step, signal: 9, flags: 0 };
+    let kill =
+        Operation::SignalStep { job, step, signal: 9, flags: 0, killer: None }.at(fixture.now);
     assert_eq!(fixture.apply(&kill).reply, Reply::Refused(Errno::TransitionStateNoUpdate.into()));
 }
 
@@ -458,7 +474,8 @@ fn only_sigkill_for_a_step_outlasts_its_job() {
     fixture.create_step(job, wants(1, 1, WHOLE));
     for signal in [10, 9] {
         let at = fixture.now;
-        fixture.apply(&Command::SignalStep { at, job, step: 0, signal, flags: 0 });
+        fixture
+            .apply(&Operation::SignalStep { job, step: 0, signal, flags: 0, killer: None }.at(at));
     }
     fixture.cancels(job, ALICE);
     let signals = &fixture.cluster.step(job, 0).unwrap().signals;

@@ -19,7 +19,6 @@ struct Claim {
 
 /// The requests in force on a node. A policy is identified by its first CPU.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Claims {
     /// Oldest first.
     claims: Vec<Claim>,
@@ -81,7 +80,7 @@ impl Claims {
     ///
     /// # Errors
     /// The record is corrupt, or of another kind or format.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(KIND, FORMAT, bytes)
     }
 }

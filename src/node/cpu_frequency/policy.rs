@@ -24,7 +24,6 @@ const INTERVALS: u32 = 63;
 
 /// The writable attributes of a policy. Frequencies are in kHz.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Setting {
     governor: String,
     min: u32,
@@ -53,7 +52,6 @@ impl Setting {
 
 /// The capabilities of a cpufreq policy, and its setting before any step changed it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Policy {
     pub(super) original: Setting,
     governors: Vec<String>,

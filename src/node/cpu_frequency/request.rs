@@ -33,7 +33,6 @@ pub(crate) fn export(values: [u32; 3], variables: &mut Variables) {
 
 /// A frequency request. Frequencies are in kHz, or Slurm's values for `low` to `high`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Request {
     pub(super) min: Option<u32>,
     /// Without `min`, the one frequency to hold.

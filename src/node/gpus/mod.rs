@@ -34,7 +34,6 @@ pub struct Gpu {
 
 /// A whole GPU or a MIG instance.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GpuDevice {
     /// For a MIG instance, the file and the affinity are those of its GPU.
     pub gpu: Gpu,

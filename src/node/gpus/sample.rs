@@ -14,7 +14,6 @@ const AGE_MAX: Span = Span::secs(120);
 
 /// The state of a whole GPU.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DeviceUse {
     /// Percentage of time in which a kernel ran.
     pub utilization: u64,
@@ -31,7 +30,6 @@ pub struct DeviceUse {
 
 /// The usage of a process, summed over all GPUs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ProcessGpuUse {
     /// Allocated memory, bytes (`gres/gpumem`).
     pub memory: u64,
@@ -49,7 +47,6 @@ impl ProcessGpuUse {
 
 /// The GPUs that answered, and their processes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct GpuSample {
     /// When it was taken.
     pub at: Time,

@@ -12,7 +12,7 @@ use flurm_wire::records::{GresNodeConfig, GresNodeRecord};
 use flurm_wire::{Mem, Release, Wire};
 
 use crate::binding::Topology;
-use crate::gpus::{self, Gpu, GpuDevice};
+use crate::gpus::{self, GpuDevice};
 
 /// GRES name of GPUs.
 const GPU: &str = "gpu";
@@ -68,19 +68,8 @@ pub struct SharedGresError {
 /// The GRES has a type (`gres.h`).
 const GRES_CONF_HAS_TYPE: u32 = 1 << 2;
 
-/// Completes a node's gres.conf `lines` with the GPUs that `AutoDetect` found.
-pub fn add_detected_gpus(
-    lines: &mut Vec<GresLine>,
-    node: &NodeConf,
-    topology: &Topology,
-    detect: Detect,
-    found: &[Gpu],
-) {
-    let found: Vec<GpuDevice> = found.iter().cloned().map(GpuDevice::from).collect();
-    add_detected_devices(lines, node, topology, detect, &found);
-}
-
-/// Like [`add_detected_gpus`]. Returns why configured GPUs are left out.
+/// Completes a node's gres.conf `lines` with the GPUs that `AutoDetect` found. Returns why
+/// configured GPUs are left out.
 pub fn add_detected_devices(
     lines: &mut Vec<GresLine>,
     node: &NodeConf,
@@ -178,13 +167,7 @@ impl NodeGres {
     }
 
     /// Makes the GPU variables count in the order of `detected`. Device indices follow slurm.conf,
-    /// which groups GPUs by type.
-    #[must_use]
-    pub fn numbered_as(self, detected: &[Gpu]) -> Self {
-        self.named_as(&detected.iter().cloned().map(GpuDevice::from).collect::<Vec<_>>())
-    }
-
-    /// Like [`Self::numbered_as`]. With MIG instances or `Flags=env_uuid`, the variables of the
+    /// which groups GPUs by type. With MIG instances or `Flags=env_uuid`, the variables of the
     /// runtimes hold UUIDs.
     #[must_use]
     pub fn named_as(mut self, detected: &[GpuDevice]) -> Self {
@@ -320,12 +303,13 @@ impl NodeGres {
         for found in self.parts.iter().filter(|part| part.name == name).flat_map(|it| &it.devices) {
             let file = files.clone().find(|file| file.number == found.number);
             let digits = file.and_then(|it| it.path.rsplit(|c: char| !c.is_ascii_digit()).next());
-            let mut device = Device::default();
-            device.cpus = cpus.cpus_of(&found.near);
-            device.capacity = found.amount;
             let uuid = self.uuids.get(found.number as usize).filter(|_| kind != DeviceKind::Nic);
-            device.uuid = uuid.cloned().flatten();
-            device.file_number = digits.and_then(|digits| digits.parse().ok()).unwrap_or(0);
+            let device = Device {
+                cpus: cpus.cpus_of(&found.near),
+                capacity: found.amount,
+                uuid: uuid.cloned().flatten(),
+                file_number: digits.and_then(|digits| digits.parse().ok()).unwrap_or(0),
+            };
             share.installed.insert(self.driver_number(kind, found.number), device);
         }
         share
@@ -418,8 +402,8 @@ mod tests {
     fn variables_count_detected_gpus_in_the_drivers_order() {
         let lines = "Name=gpu Type=a File=/dev/nvidia[0,2]\nName=gpu Type=b File=/dev/nvidia1\n";
         let gres = of_text(lines, "GresTypes=gpu\nNodeName=n1 Gres=gpu:b:1,gpu:a:2", 0).unwrap();
-        let gres =
-            gres.numbered_as(&gpus::of_lines("a|/dev/nvidia0\nb|/dev/nvidia1\na|/dev/nvidia2"));
+        let found = gpus::of_lines("a|/dev/nvidia0\nb|/dev/nvidia1\na|/dev/nvidia2");
+        let gres = gres.named_as(&Vec::from_iter(found.into_iter().map(GpuDevice::from)));
         // Device 0 is the GPU of type b.
         assert_eq!([0, 1, 2].map(|index| gres.driver_number(DeviceKind::Gpu, index)), [1, 0, 2]);
     }

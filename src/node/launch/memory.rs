@@ -57,6 +57,17 @@ pub(super) fn export(launch: &LaunchTasks, variables: &mut Variables) {
     variables.set_some("SLURM_MEM_BIND_SORT", (bits & SORT != 0).then_some("sort"));
 }
 
+/// Why `--mem-bind` does not fit a task, whose local ID comes first.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MemoryBindError {
+    /// Its entry of the list is malformed.
+    #[error("--mem-bind: invalid entry \"{1}\" for local task {0}")]
+    Entry(usize, String),
+    /// The machine lacks this NUMA node.
+    #[error("--mem-bind: local task {0} needs NUMA node {1}, which does not exist")]
+    NoSuchNode(usize, usize),
+}
+
 /// The memory binding of a step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemoryBinding {
@@ -96,10 +107,10 @@ impl MemoryBinding {
         machine: &BTreeMap<usize, BitSet>,
         local_id: usize,
         cpus: &BitSet,
-    ) -> Result<Option<BitSet>, String> {
+    ) -> Result<Option<BitSet>, MemoryBindError> {
         let entries: Vec<&str> = self.list.split(',').collect();
         let entry = entries[local_id % entries.len()];
-        let invalid = || format!("--mem-bind: invalid entry \"{entry}\" for local task {local_id}");
+        let invalid = || MemoryBindError::Entry(local_id, entry.to_owned());
         let nodes: Vec<usize> = match self.kind {
             None | Some(Kind::None) => return Ok(None),
             Some(Kind::Rank) => vec![local_id],
@@ -119,9 +130,7 @@ impl MemoryBinding {
             }
         };
         match nodes.iter().find(|node| !machine.contains_key(node)) {
-            Some(node) => Err(format!(
-                "--mem-bind: local task {local_id} needs NUMA node {node}, which does not exist"
-            )),
+            Some(node) => Err(MemoryBindError::NoSuchNode(local_id, *node)),
             None => Ok(Some(nodes.into_iter().collect())),
         }
     }

@@ -83,7 +83,7 @@ impl SpankOrder {
     ///
     /// # Errors
     /// The record is corrupt or has another kind or format.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(KIND, FORMAT, bytes)
     }
 }

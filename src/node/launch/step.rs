@@ -33,18 +33,6 @@ pub struct StepRequest<'a> {
     pub srun: IpAddr,
 }
 
-/// Rejects `--no-allocate`, for a caller that serves only steps with a signed credential.
-/// [`super::unallocated_credential`] authorizes the others.
-///
-/// # Errors
-/// [`LaunchError::Unsupported`], naming the option.
-pub fn check_supported(launch: &LaunchTasks) -> Result<(), LaunchError> {
-    if launch.flags & launch_flags::NO_ALLOC != 0 {
-        return Err(LaunchError::Unsupported("--no-allocate"));
-    }
-    Ok(())
-}
-
 /// Authorizes a step launch and builds its order, with CPU and GPU binding and cgroup limits.
 ///
 /// The node daemon adds only the paths of broadcast files and the forwarded X11 display.

@@ -9,7 +9,7 @@ use flurm_wire::{Bits, EXTERN_STEP, NO_VAL, Release, StepId};
 use super::*;
 use crate::access::{Caller, owner_of};
 use crate::binding::bind;
-use crate::step::{Mpi, StepOrder, launch_flags};
+use crate::step::{Mpi, StepOrder};
 
 const CONF: &str = "ClusterName=c\nSlurmctldHost=c1\nTaskPlugin=task/affinity,task/cgroup\n\
     NodeName=n[1-3] CPUs=4 RealMemory=1000\nPartitionName=p Nodes=n[1-3]\n";
@@ -132,8 +132,6 @@ fn invalid_step_options_map_to_slurm_errnos() {
         ..launch()
     };
     assert_eq!(errno(outside), Errno::ESLURMD_CPU_BIND_ERROR);
-    let no_alloc = LaunchTasks { flags: launch_flags::NO_ALLOC, ..launch() };
-    assert_eq!(check_supported(&no_alloc).unwrap_err().errno(), Errno::ESLURM_NOT_SUPPORTED);
 }
 
 #[test]

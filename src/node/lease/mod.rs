@@ -35,7 +35,6 @@ pub fn is_marked(environment: &[String]) -> bool {
 
 /// The state that the node daemon keeps for an attempt, and shares with step daemons as a record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Lease {
     /// The terms from the controllers.
     pub terms: LeaseTerms,

@@ -285,7 +285,7 @@ impl KeyValueSpace {
     pub fn on_srun(&mut self, bytes: &[u8]) -> Vec<Action> {
         let response = match FenceResponse::from_bytes(bytes) {
             Ok(response) => response,
-            Err(text) => return self.fail_fence(&text),
+            Err(error) => return self.fail_fence(&error.to_string()),
         };
         if !self.fence_sent || response.round != self.round {
             return Vec::new();
@@ -426,9 +426,6 @@ fn attribute(task: usize, value: Option<&[u8]>) -> Action {
     };
     Action::Answer { task, bytes: reply.into_bytes() }
 }
-
-#[doc(hidden)]
-pub use crate::compat::pmi::*;
 
 #[cfg(test)]
 mod tests;

@@ -76,7 +76,7 @@ impl PeerMessage {
     ///
     /// # Errors
     /// The record is corrupt or has another kind or format.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(MESSAGE_KIND, MESSAGE_FORMAT, bytes)
     }
 }
@@ -264,9 +264,6 @@ impl Exchange {
         }
     }
 }
-
-#[doc(hidden)]
-pub use crate::compat::pmix::*;
 
 #[cfg(test)]
 mod tests {

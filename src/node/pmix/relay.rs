@@ -1,7 +1,4 @@
 //! Carries large PMIx messages between nodes in pieces, and to many nodes through a tree.
-//!
-//! Pieces have an address of their own. A node daemon of 0.3.0 refuses it, and then gets the whole
-//! message directly.
 
 use std::collections::BTreeMap;
 

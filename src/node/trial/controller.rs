@@ -84,7 +84,7 @@ impl Controller {
     }
 
     /// Decodes a record; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(KIND, FORMAT, bytes)
     }
 }

@@ -65,7 +65,7 @@ impl Parent {
     }
 
     /// Decodes a record; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         record::decode(KIND, FORMAT, bytes)
     }
 }

@@ -15,7 +15,6 @@ const TIGHT_PERCENT: u64 = 95;
 
 /// One finding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Advice {
     /// A sentence for the job's owner.
     pub text: String,
@@ -25,7 +24,6 @@ pub struct Advice {
 
 /// A job's allocation and outcome.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Run {
     /// The CPUs on the sampled nodes.
     pub cpus: u64,

@@ -6,7 +6,6 @@ use super::{named, resident};
 
 /// The quantity that is reported as RSS, and that `OverMemoryKill` limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MemoryMeasure {
     /// The resident set.
     Resident,

@@ -47,7 +47,6 @@ pub struct Series {
 
 /// The use at one time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Point {
     /// Unix seconds.
     pub time: i64,

@@ -114,7 +114,7 @@ impl Tally {
     }
 
     /// Decodes a usage record; fails if it is corrupt.
-    pub fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, record::Error> {
         if record::format_of(bytes) != Some(FORMAT_WITH_GPUS) {
             return record::decode(KIND, FORMAT, bytes);
         }

@@ -17,6 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, Instant};
 
+use flurm_base::BoxError;
 use flurm_raft::{Config, Handshake, Member, Node, StateMachine};
 use loopback::World;
 use world::within;
@@ -33,7 +34,7 @@ impl StateMachine for Counter {
         self.0.to_le_bytes().to_vec()
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         self.0 = u64::from_le_bytes(bytes.try_into().map_err(|_| "not eight bytes")?);
         Ok(())
     }
@@ -42,11 +43,16 @@ impl StateMachine for Counter {
 struct Trusting;
 
 impl Handshake for Trusting {
-    async fn prove(&self, _challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
+    async fn prove(&self, _challenge: &[u8; 32]) -> Result<Vec<u8>, BoxError> {
         Ok(Vec::new())
     }
 
-    async fn verify(&self, _peer: u64, _challenge: &[u8; 32], _proof: &[u8]) -> Result<(), String> {
+    async fn verify(
+        &self,
+        _peer: u64,
+        _challenge: &[u8; 32],
+        _proof: &[u8],
+    ) -> Result<(), BoxError> {
         Ok(())
     }
 }

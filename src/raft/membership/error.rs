@@ -2,7 +2,7 @@
 
 /// The wanted membership is unsafe or cannot be reached.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ChangeError {
+pub enum ChangeError {
     #[error("no controllers would be left")]
     Empty,
     #[error("Id {id} belongs to {owner}: give {name} its own Id in flurm.conf")]

@@ -1,7 +1,7 @@
 //! Joining, leaving and membership changes.
 
 pub(crate) mod driver;
-mod error;
+pub(crate) mod error;
 pub(crate) mod join;
 pub(crate) mod plan;
 pub(crate) mod rejoin_guard;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::storage::error::ArchiveError;
 use crate::storage::log::{self, LogConfig};
 use crate::storage::segment;
 use crate::storage::snapshot;
@@ -79,9 +80,9 @@ fn archived(entry: StoredEntry) -> ArchivedEntry {
 
 impl Archive {
     /// Decodes and validates a data directory, given as file contents by name.
-    pub fn read(files: &BTreeMap<String, Vec<u8>>) -> Result<Self, String> {
+    pub fn read(files: &BTreeMap<String, Vec<u8>>) -> Result<Self, ArchiveError> {
         let segments = log::segments_of(files);
-        let first = segments.first().ok_or("no log in the directory")?;
+        let first = segments.first().ok_or(ArchiveError::NoLog)?;
         let config = match segment::decode_header(first.1) {
             Ok((header, _)) => LogConfig {
                 folder: std::path::PathBuf::new(),
@@ -89,18 +90,16 @@ impl Archive {
                 node: header.node,
                 segment_bytes: 0,
             },
-            Err(segment::Bad::Broken(text)) => return Err(format!("the log is damaged: {text}")),
-            Err(segment::Bad::Foreign(text)) => return Err(text),
+            Err(segment::Bad::Broken(text)) => return Err(ArchiveError::Damaged(text)),
+            Err(segment::Bad::Foreign(text)) => return Err(ArchiveError::Foreign(text)),
         };
         let marked =
             files.get(watermark::MARK_FILE).and_then(|bytes| watermark::position_in(bytes));
-        let marked = marked.ok_or("the file log-mark is missing or corrupt")?;
-        let (contents, cut) =
-            log::replay_bytes(&config, &segments, marked).map_err(|error| error.to_string())?;
+        let marked = marked.ok_or(ArchiveError::NoMark)?;
+        let (contents, cut) = log::replay_bytes(&config, &segments, marked)?;
         let snapshot = match files.get(snapshot::SNAPSHOT_FILE) {
             Some(bytes) => {
-                let snapshot =
-                    snapshot::decode(bytes.clone()).map_err(|error| error.to_string())?;
+                let snapshot = snapshot::decode(bytes.clone())?;
                 let (last, data) = (snapshot.meta.last, snapshot.data);
                 last.map(|id| ArchivedSnapshot { index: id.index, term: id.term, data })
             }
@@ -180,6 +179,6 @@ mod tests {
             damaged.get_mut(name).unwrap()[600] ^= 1;
             assert!(Archive::read(&damaged).is_err(), "{name}");
         }
-        assert!(Archive::read(&BTreeMap::new()).unwrap_err().contains("no log"));
+        assert!(Archive::read(&BTreeMap::new()).unwrap_err().to_string().contains("no log"));
     }
 }

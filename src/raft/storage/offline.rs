@@ -17,12 +17,13 @@ use crate::config::Config;
 use crate::machine::SnapshotChunks;
 use crate::membership::join::JOINING_FILE;
 use crate::storage::archive::Archive;
+use crate::storage::error::ArchiveError;
 use crate::storage::halt::{HALT_FILE, halt};
 use crate::storage::isolated::{ISOLATED_FILE, Marker};
 use crate::storage::log::{self, Log, LogConfig};
 use crate::storage::segment::Record;
 use crate::storage::snapshot::SNAPSHOT_FILE;
-use crate::storage::snapshot_file::{self, CHUNK_BYTES, Draft};
+use crate::storage::snapshot_file::{self, CHUNK_BYTES, Draft, SnapshotFile};
 use crate::storage::stored::{StoredLogId, StoredMembers, StoredSnapshotMeta, StoredVote};
 
 /// A term holds the epoch above this many bits.
@@ -88,21 +89,51 @@ async fn interrupted_copy<F: Fs>(fs: &F, dir: &Path) -> io::Result<Option<PathBu
 ///
 /// # Errors
 /// A file cannot be read or is corrupt.
-pub async fn read<F: Fs>(fs: &F, dir: &Path) -> Result<Option<Archive>, String> {
+pub async fn read<F: Fs>(fs: &F, dir: &Path) -> Result<Option<Archive>, ArchiveError> {
     let files = async {
-        let source = interrupted_copy(fs, dir).await?.unwrap_or_else(|| dir.to_owned());
-        let mut files = BTreeMap::new();
-        for name in raft_files(fs, &source).await? {
-            let bytes = fs.read(&source.join(&name), usize::MAX >> 1).await?;
-            files.insert(name, bytes);
-        }
-        io::Result::Ok(files)
+        let copy = interrupted_copy(fs, dir).await?;
+        read_files(fs, copy.as_deref().unwrap_or(dir)).await
     };
-    let files = files.await.map_err(|error| format!("{}: {error}", dir.display()))?;
+    let failed = |error| ArchiveError::In(dir.to_owned(), Box::new(error));
+    let files = files.await.map_err(|error| failed(ArchiveError::Io(error)))?;
     if files.keys().all(|name| name == JOINING_FILE) {
         return Ok(None);
     }
-    Archive::read(&files).map(Some).map_err(|text| format!("{}: {text}", dir.display()))
+    Archive::read(&files).map(Some).map_err(failed)
+}
+
+/// Reads the log and snapshot files in `dir`, for [`Archive::read`].
+pub async fn read_files<F: Fs>(fs: &F, dir: &Path) -> io::Result<BTreeMap<String, Vec<u8>>> {
+    let mut files = BTreeMap::new();
+    for name in raft_files(fs, dir).await? {
+        let bytes = fs.read(&dir.join(&name), usize::MAX >> 1).await?;
+        files.insert(name, bytes);
+    }
+    Ok(files)
+}
+
+/// Reads the first `len` bytes of the state in the snapshot, if there is one.
+///
+/// # Errors
+/// [`io::ErrorKind::InvalidData`] if the file is damaged.
+pub async fn snapshot_start<F: Fs>(fs: &F, dir: &Path, len: usize) -> io::Result<Option<Vec<u8>>> {
+    match SnapshotFile::open(fs, dir).await? {
+        Some(file) => file.reader().next(len).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Makes `copy` a durable copy of the log and snapshot in `dir`, in place of any earlier one.
+pub async fn copy_files<F: Fs>(fs: &F, dir: &Path, copy: &Path) -> io::Result<()> {
+    fs.create_folder(copy, 0o700).await?;
+    for file in raft_files(fs, copy).await? {
+        fs.remove(&copy.join(file)).await?;
+    }
+    for file in raft_files(fs, dir).await? {
+        copy_file(fs, &dir.join(&file), &copy.join(&file)).await?;
+    }
+    fs.sync_dir(copy).await?;
+    fs.sync_dir(dir).await
 }
 
 /// Returns how many entries at the end of `archive`, which [`read`] returned, this member appended
@@ -131,11 +162,7 @@ impl<'a, E: Env> Replacement<'a, E> {
             Some(copy) => copy,
             None => {
                 let copy = dir.join(name);
-                fs.create_folder(&copy, 0o700).await?;
-                for file in raft_files(fs, dir).await? {
-                    copy_file(fs, &dir.join(&file), &copy.join(&file)).await?;
-                }
-                fs.sync_dir(&copy).await?;
+                copy_files(fs, dir, &copy).await?;
                 halt(fs, dir, INTERRUPTED).await?;
                 fs.replace(&dir.join(REPLACING_FILE), name.as_bytes(), 0o600).await?;
                 copy

@@ -6,6 +6,7 @@
 use std::io;
 use std::sync::{Arc, RwLock};
 
+use flurm_base::BoxError;
 use flurm_rt::{Env, Fs};
 use flurm_rt_tokio::{Tokio, TokioRuntime};
 use futures_util::{Stream, TryStreamExt, stream};
@@ -114,7 +115,7 @@ impl StateMachine for Stateless {
         b"state".to_vec()
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         assert_eq!(bytes, b"state");
         Ok(())
     }

@@ -658,7 +658,7 @@ fn a_membership_without_quorum_is_refused() {
         let refusal = async {
             loop {
                 match node.may_become(&wanted) {
-                    Err(text) => return text,
+                    Err(error) => return error.to_string(),
                     Ok(()) => tokio::time::sleep(Duration::from_millis(10)).await,
                 }
             }

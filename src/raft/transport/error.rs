@@ -4,6 +4,8 @@ use std::error::Error;
 use std::io;
 use std::path::PathBuf;
 
+use flurm_base::BoxError;
+
 use super::frame::{FrameError, Kind};
 use super::message::PROTOCOL_VERSION;
 use crate::storage::error::FormatError;
@@ -15,12 +17,12 @@ pub(crate) enum ConnectionError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Frame(#[from] FrameError),
-    #[error("{0}")]
-    Decode(String),
+    #[error(transparent)]
+    Decode(flurm_base::codec::Error),
     #[error("the key exchange failed: {0}")]
     KeyExchange(#[from] snow::Error),
-    #[error("{0}")]
-    Proof(String),
+    #[error(transparent)]
+    Proof(BoxError),
     #[error("the local proof is too large: {0} bytes")]
     ProofTooLarge(usize),
     #[error("refused by the peer: {0}")]
@@ -78,7 +80,7 @@ pub(crate) enum RequestError {
     #[error(transparent)]
     Format(#[from] FormatError),
     #[error(transparent)]
-    Raft(Box<dyn Error + Send + Sync>),
+    Raft(BoxError),
 }
 
 impl RequestError {

@@ -15,6 +15,7 @@
 use std::future::Future;
 
 use bytes::Bytes;
+use flurm_base::BoxError;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use snow::params::{CipherChoice, DHChoice, HashChoice};
@@ -36,7 +37,8 @@ use crate::transport::message::PROTOCOL_VERSION;
 /// keys that protect every later frame.
 pub trait Handshake: Send + Sync + 'static {
     /// Makes a proof over `challenge`, at most 16 KiB.
-    fn prove(&self, challenge: &[u8; 32]) -> impl Future<Output = Result<Vec<u8>, String>> + Send;
+    fn prove(&self, challenge: &[u8; 32])
+    -> impl Future<Output = Result<Vec<u8>, BoxError>> + Send;
 
     /// Verifies the `proof` over `challenge` from a member that claims to be `peer`. `Err` is the
     /// reason for rejection.
@@ -45,7 +47,7 @@ pub trait Handshake: Send + Sync + 'static {
         peer: u64,
         challenge: &[u8; 32],
         proof: &[u8],
-    ) -> impl Future<Output = Result<(), String>> + Send;
+    ) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 
 const NOISE: &str = "Noise_NN_25519_ChaChaPoly_SHA256";
@@ -298,9 +300,9 @@ impl Claim {
         H: Handshake,
     {
         let Self { intent, mut exchange, proof } = self;
-        if let Err(text) = hook.verify(intent.from, &exchange.challenge("client"), &proof).await {
+        if let Err(error) = hook.verify(intent.from, &exchange.challenge("client"), &proof).await {
             send(stream, &exchange.encrypt(Kind::Refused, b"the proof was not accepted")).await?;
-            return Err(ConnectionError::Proof(text));
+            return Err(ConnectionError::Proof(error));
         }
         let proof = exchange.prove(hook, "server").await?;
         send(stream, &exchange.encrypt(Kind::Accepted, &proof)).await?;

@@ -1,5 +1,6 @@
 //! The handshake and the encryption, between two ends of an in-memory connection.
 
+use flurm_base::BoxError;
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
 use tokio::sync::Mutex;
@@ -17,12 +18,12 @@ const MAX: usize = 1 << 20;
 struct Secret(u8);
 
 impl Handshake for Secret {
-    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
+    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, BoxError> {
         Ok(Sha256::new().chain_update([self.0]).chain_update(challenge).finalize().to_vec())
     }
 
-    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), String> {
-        if self.prove(challenge).await? == proof { Ok(()) } else { Err("wrong proof".to_owned()) }
+    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), BoxError> {
+        if self.prove(challenge).await? == proof { Ok(()) } else { Err("wrong proof".into()) }
     }
 }
 
@@ -31,11 +32,16 @@ impl Handshake for Secret {
 struct Parrot(Mutex<Vec<u8>>);
 
 impl Handshake for Parrot {
-    async fn prove(&self, _challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
+    async fn prove(&self, _challenge: &[u8; 32]) -> Result<Vec<u8>, BoxError> {
         Ok(self.0.lock().await.clone())
     }
 
-    async fn verify(&self, _peer: u64, _challenge: &[u8; 32], proof: &[u8]) -> Result<(), String> {
+    async fn verify(
+        &self,
+        _peer: u64,
+        _challenge: &[u8; 32],
+        proof: &[u8],
+    ) -> Result<(), BoxError> {
         *self.0.lock().await = proof.to_vec();
         Ok(())
     }

@@ -22,8 +22,8 @@ use flurm_rt::Usage;
 
 pub use self::devices::probe as probe_device_filter;
 pub(crate) use self::layout::Layout;
-pub(crate) use self::placement::Placement;
 pub use self::placement::{CgroupSettings, Constraints};
+pub(crate) use self::placement::{Placement, SetupError};
 pub(crate) use self::slurm_paths::{CLAIMS, Claim};
 use crate::{procfs, wait};
 

@@ -11,7 +11,7 @@ use super::scope::{self, Scope};
 use super::slurm_paths::SlurmPaths;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SetupError {
+pub enum SetupError {
     #[error(
         "CgroupMountpoint: no cgroup hierarchy is mounted in {0}; correct cgroup.conf, or set \
          CgroupPlugin=disabled"
@@ -22,6 +22,8 @@ pub(crate) enum SetupError {
          set IgnoreSystemdOnFailure=yes in cgroup.conf"
     )]
     Systemd(io::Error),
+    #[error("cgroups are already in use")]
+    InUse,
 }
 
 /// Environment variable by which the node daemon gives its placement to step daemons.

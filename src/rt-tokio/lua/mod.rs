@@ -13,8 +13,9 @@ use std::mem::ManuallyDrop;
 use std::ptr;
 
 use abi::{Api, State};
+use flurm_base::BoxError;
 
-use crate::library::SharedLibrary;
+use crate::library::{LibraryError, SharedLibrary};
 
 /// A value that is copied to or from Lua.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,7 +48,24 @@ impl LuaData {
 }
 
 /// The function that Lua code calls. The code receives `true, value` or `false, message`.
-pub type LuaCallback<'a> = dyn FnMut(&[LuaData]) -> Result<LuaData, String> + 'a;
+pub type LuaCallback<'a> = dyn FnMut(&[LuaData]) -> Result<LuaData, BoxError> + 'a;
+
+/// Why code does not run to its end.
+#[derive(Debug, thiserror::Error)]
+pub enum LuaError {
+    /// The library is not installed, or lacks a function.
+    #[error(transparent)]
+    Library(#[from] LibraryError),
+    /// The code contains a NUL byte.
+    #[error(transparent)]
+    Nul(#[from] std::ffi::NulError),
+    /// Memory has run out.
+    #[error("could not create a Lua state")]
+    NoState,
+    /// The message of an error that the code does not catch.
+    #[error("{0}")]
+    Raised(String),
+}
 
 /// A loaded Lua library.
 pub struct SystemLua {
@@ -71,7 +89,7 @@ impl SystemLua {
     ///
     /// # Errors
     /// It is not installed, or lacks a function.
-    pub fn open(file: &'static CStr) -> Result<Self, String> {
+    pub fn open(file: &'static CStr) -> Result<Self, LuaError> {
         let library = SharedLibrary::open(file, libc::RTLD_NOW | libc::RTLD_LOCAL)?;
         Ok(Self { file, api: Api::of(library)? })
     }
@@ -81,7 +99,7 @@ impl SystemLua {
     ///
     /// # Errors
     /// The dynamic linker's message.
-    pub fn export_symbols(&self) -> Result<(), String> {
+    pub fn export_symbols(&self) -> Result<(), LuaError> {
         SharedLibrary::open(self.file, libc::RTLD_NOW | libc::RTLD_GLOBAL)?;
         Ok(())
     }
@@ -96,8 +114,8 @@ impl SystemLua {
         code: &str,
         memory_max: usize,
         callback: &mut LuaCallback<'_>,
-    ) -> Result<(), String> {
-        let code = CString::new(code).map_err(|error| error.to_string())?;
+    ) -> Result<(), LuaError> {
+        let code = CString::new(code)?;
         let api = &self.api;
         let mut memory_left = memory_max;
         let mut run = Run { api, callback };
@@ -106,7 +124,7 @@ impl SystemLua {
         unsafe {
             let state = (api.new_state)(allocate, (&raw mut memory_left).cast());
             if state.is_null() {
-                return Err("could not create a Lua state".into());
+                return Err(LuaError::NoState);
             }
             let outer = RUN.replace((&raw mut run).cast());
             (api.open_libs)(state);
@@ -117,7 +135,7 @@ impl SystemLua {
             }
             let outcome = match status {
                 0 => Ok(()),
-                _ => Err(stack::error_text(api, state)),
+                _ => Err(LuaError::Raised(stack::error_text(api, state))),
             };
             (api.close)(state);
             RUN.set(outer);
@@ -165,7 +183,7 @@ unsafe extern "C" fn call_back(state: State) -> c_int {
         }
         let result = ((*run).callback)(&stack::arguments(api, state));
         let succeeded = result.is_ok();
-        let value = result.unwrap_or_else(|message| LuaData::Text(message.into_bytes()));
+        let value = result.unwrap_or_else(|error| LuaData::Text(error.to_string().into_bytes()));
         let value = ManuallyDrop::new(value);
         (api.push_boolean)(state, succeeded.into());
         stack::push(api, state, &value, 0);

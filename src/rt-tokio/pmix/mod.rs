@@ -23,7 +23,7 @@ use self::abi::{
 };
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PmixError {
+pub enum PmixError {
     #[error(transparent)]
     Library(#[from] crate::library::LibraryError),
     #[error("found {0}, but libpmix 4, 5 or 6 is required")]
@@ -36,9 +36,11 @@ pub(crate) enum PmixError {
     ClientDir(String, #[source] std::io::Error),
     #[error("{0} out of range")]
     Range(&'static str),
+    #[error("a PMIx server is already running")]
+    Running,
+    #[error("out of memory")]
+    Memory,
 }
-
-flurm_base::into_string!(PmixError);
 
 /// Capacity of the event queue. Callbacks block while it is full.
 const EVENTS_MAX: usize = 64;
@@ -104,11 +106,13 @@ pub struct OpenPmix {
 }
 
 impl PmixServer for OpenPmix {
-    fn start(job: &PmixJob) -> Result<Self, String> {
+    type Error = PmixError;
+
+    fn start(job: &PmixJob) -> Result<Self, PmixError> {
         let library = Library::open()?;
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let state = CallbackState { events: sender, pending: Mutex::default() };
-        STATE.set(state).map_err(|_| "a PMIx server is already running".to_owned())?;
+        STATE.set(state).map_err(|_| PmixError::Running)?;
         let server = Self {
             library,
             job: CString::new(&*job.name).map_err(PmixError::Nul)?,
@@ -120,14 +124,14 @@ impl PmixServer for OpenPmix {
         Ok(server)
     }
 
-    fn environment(&self, rank: u32) -> Result<Vec<String>, String> {
+    fn environment(&self, rank: u32) -> Result<Vec<String>, PmixError> {
         let process = Process::new(&self.job, rank);
         // SAFETY: the list comes from `calloc`, so the library may reallocate it. It stays a
         // null-terminated array of C strings, and is leaked.
         unsafe {
             let mut list = libc::calloc(1, size_of::<*mut c_char>()).cast::<*mut c_char>();
             if list.is_null() {
-                return Err("out of memory".to_owned());
+                return Err(PmixError::Memory);
             }
             check_status("PMIx_server_setup_fork", (self.library.setup_fork)(&process, &mut list))?;
             let mut variables = Vec::new();

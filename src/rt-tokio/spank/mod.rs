@@ -15,6 +15,7 @@ mod strings;
 mod task;
 mod task_exec;
 
+use flurm_base::BoxError;
 use flurm_rt::{
     Callback, CallbackOutcome, JobScripts, Pending, PluginFailure, PluginStack, Plugins,
 };
@@ -26,11 +27,8 @@ use crate::spawner;
 pub(crate) struct Spank;
 
 impl Plugins for Spank {
-    fn load(&self, stack: PluginStack) -> Pending<Result<JobScripts, String>> {
-        Box::pin(async move {
-            let loaded = spawner::run(move || load::stack(stack)).await;
-            loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
-        })
+    fn load(&self, stack: PluginStack) -> Pending<Result<JobScripts, BoxError>> {
+        Box::pin(async move { Ok(spawner::run(move || load::stack(stack)).await??) })
     }
 
     fn call(&self, callback: Callback) -> Pending<CallbackOutcome> {

@@ -18,17 +18,8 @@ use crate::{PartitionView, Snapshot};
 /// Nodes per partition, beyond the job's minimum node count, in the first and second sample.
 const SPARE_NODES: [usize; 2] = [0, 16];
 
-/// Checks that a job could ever run in one of `partitions`, and in one of its reservations.
-pub fn could_run(
-    cluster: &Cluster,
-    now: Time,
-    spec: &JobSpec,
-    partitions: &[PartitionName],
-) -> Result<(), Refusal> {
-    idle_node_count(cluster, now, spec, partitions).map(drop)
-}
-
-/// Like [`could_run`], but returns the number of nodes that the test gave the job.
+/// Checks that a job could ever run in one of `partitions`, and in one of its reservations. Returns
+/// the number of nodes that the test gave the job.
 pub fn idle_node_count(
     cluster: &Cluster,
     now: Time,

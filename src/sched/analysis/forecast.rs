@@ -421,7 +421,7 @@ mod tests {
         let mut s = cluster(&[4]);
         add_job(&mut s, 4, |_, _| {});
         let spec = flurm_model::JobSpec::default();
-        let state = crate::test_support::state_at(flurm_model::FORMAT_VERSION);
+        let state = crate::test_support::new_state();
         s.pending.push(view_of(&state, &spec, &[PartitionName::from("main")], NOW));
         assert_eq!(after(future(s).start_of(NOT_YET, 100)), Some(10));
     }

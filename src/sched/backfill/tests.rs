@@ -14,9 +14,7 @@ use crate::select::demand::Demand;
 use crate::select::place::Share;
 use crate::select::reservations::ReservationFilter;
 use crate::select::tests::could_start;
-use crate::test_support::{
-    NOW, add_job, add_partition, cluster, cluster_at, line, release, state_at, version,
-};
+use crate::test_support::{NOW, add_job, add_partition, cluster, line, new_state, release};
 use crate::{ExpectedRelease, JobView, NodeView, Plan, Snapshot};
 
 fn minutes(minutes: u64) -> Span {
@@ -192,7 +190,7 @@ fn reserved(node: &str, from: u64, until: u64) -> Reservation {
         name: "r".into(),
         start: NOW + minutes(from),
         end: NOW + minutes(until),
-        flags: flurm_model::reservation_flags::REVISED,
+        is_revised: true,
         nodes: vec![NodeName::from(node)],
         users: vec!["somebody".into()],
         ..Reservation::default()
@@ -214,7 +212,7 @@ fn a_job_starts_in_any_of_its_reservations() {
         });
     }
     for view in &mut s.pending {
-        *view = view.clone().in_each_reservation(&state_at(flurm_model::FORMAT_VERSION));
+        *view = view.clone().in_each_reservation(&new_state());
     }
     assert_eq!(line(&s), "1=n1:4, 2=n2:4, 3=Resources");
 }
@@ -367,9 +365,8 @@ proptest! {
         jobs in prop::collection::vec((1u32..7, 1u32..20, 1u32..3, any::<bool>()), 1..14),
         lengths in prop::collection::vec(1u64..20, 1..5),
         planned_max in 1u32..5,
-        version in version(),
     ) {
-        let mut snapshot = Snapshot { planned_max, ..cluster_at(version, &cpus) };
+        let mut snapshot = Snapshot { planned_max, ..cluster(&cpus) };
         let total: u32 = cpus.iter().sum();
         for (tasks, most, nodes, alone) in jobs {
             add_job(&mut snapshot, tasks.min(total), |job, spec| {

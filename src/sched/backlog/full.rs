@@ -22,7 +22,6 @@ pub struct SampleSizes {
 
 /// Result of [`Backlog::plan`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct FullPass {
     /// The plan. It explains only the jobs that were read.
     pub plan: Plan,
@@ -85,7 +84,7 @@ impl Backlog {
                 }
                 Ok(sampled) => sample.read_more(&sampled.open),
                 Err(panic) => {
-                    let (plan, found) = crate::plan_isolating_under(&mut snapshot, &usage, policy);
+                    let (plan, found) = crate::plan_isolating(&mut snapshot, &usage, policy);
                     let is_explained = plan.is_ok() && !found.is_empty();
                     sample.excluded.extend(found.iter().map(|culprit| culprit.job));
                     culprits.extend(found);

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Rng, Span, Time, work};
 use flurm_model::{
-    Actor, ArrayRequest, Batch, BatchEnd, Chosen, Cluster, Command, Config, FORMAT_VERSION, Job,
-    JobBase, JobSpec, Limit, Multifactor, NodeFacts, PartitionConf, PartitionName, Reason, Reply,
-    Start, TaskSet,
+    Actor, ArrayRequest, Batch, BatchEnd, Chosen, Cluster, Config, Job, JobBase, JobSpec, Limit,
+    Multifactor, NodeFacts, Operation, PartitionConf, PartitionName, Reason, Reply, Start, TaskSet,
 };
 
 use crate::analysis::replay::tests::{config, job};
-use crate::test_support::state_at;
+use crate::test_support::new_state;
 use crate::{BackfillLimits, Backlog, FullPass, HeadHints, Policy, SampleSizes, Snapshot};
 
 const SMALLEST: SampleSizes = SampleSizes { full: 1, head: 1 };
@@ -28,9 +27,9 @@ impl Site {
     fn new(mut config: Config) -> Self {
         config.settings.job_count_max = 1_000_000;
         let nodes: Vec<_> = config.nodes.iter().map(|node| node.name.clone()).collect();
-        let mut site = Self { cluster: state_at(FORMAT_VERSION), now: Time::from_secs(1_000_000) };
+        let mut site = Self { cluster: new_state(), now: Time::from_secs(1_000_000) };
         let at = site.now;
-        site.cluster.apply(&Command::Configure { at, config: Box::new(config) });
+        site.cluster.apply(&Operation::configure(Box::new(config)).at(at));
         for node in nodes {
             let facts = Box::new(NodeFacts {
                 cpus: 4,
@@ -43,7 +42,10 @@ impl Site {
                 daemon_start: Some(at),
                 ..NodeFacts::default()
             });
-            site.cluster.apply(&Command::NodeRegistered { at, node, facts, running: Vec::new() });
+            site.cluster.apply(
+                &Operation::NodeRegistered { node, facts, running: Vec::new(), features: None }
+                    .at(at),
+            );
         }
         site
     }
@@ -55,7 +57,7 @@ impl Site {
         spec.batch = Some(Arc::new(Batch { script: "#!/bin/sh\n".into(), ..Batch::default() }));
         change(&mut spec);
         let id = JobId(self.cluster.job_id_next().max(1));
-        let submit = Command::Submit { at: self.now, key: None, by: ROOT, spec: Box::new(spec) };
+        let submit = Operation::submit(None, ROOT, Box::new(spec)).at(self.now);
         let reply = self.cluster.apply(&submit).reply;
         assert!(matches!(reply, Reply::Submitted { .. }), "{reply:?}");
         id
@@ -69,9 +71,9 @@ impl Site {
         let (out_of_memory, node_restarted) = (false, false);
         let end =
             BatchEnd { job, attempt, node, status: 0, errno: 0, out_of_memory, node_restarted };
-        self.cluster.apply(&Command::BatchComplete { at, end });
+        self.cluster.apply(&Operation::batch_complete(end).at(at));
         for node in allocation.shares.iter().map(|share| share.node.clone()) {
-            self.cluster.apply(&Command::EpilogComplete { at, job, attempt, node, rc: 0 });
+            self.cluster.apply(&Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at));
         }
     }
 
@@ -137,7 +139,7 @@ impl Site {
                 self.finish(job);
             } else if base == JobBase::Pending && rng.chance(0.02) {
                 let at = self.now;
-                self.cluster.apply(&Command::Kill { at, job, by: ROOT, signal: 9, flags: 0 });
+                self.cluster.apply(&Operation::Kill { job, by: ROOT, signal: 9, flags: 0 }.at(at));
             }
         }
     }
@@ -248,7 +250,7 @@ fn a_head_pass_does_not_skip_a_job_that_a_resumed_node_makes_feasible() {
         let node = site.cluster.nodes().last().unwrap().conf.name.clone();
         let reason = reason.map(str::to_owned);
         let changes = Box::new(NodeChanges { state: Some(state), reason, ..<_>::default() });
-        site.cluster.apply(&Command::UpdateNode { at: site.now, node, by: ROOT, changes });
+        site.cluster.apply(&Operation::UpdateNode { node, by: ROOT, changes }.at(site.now));
     };
     let mut site = Site::new(config(2, true));
     update(&mut site, NodeStateChange::Drain, Some("maintenance"));
@@ -302,9 +304,12 @@ fn a_wide_job_keeps_its_nodes_while_one_terminates_an_orphan() {
         let facts = Box::new(site.cluster.node(&node).unwrap().facts.clone().unwrap());
         site.finish(job);
         let running = vec![(job, attempt)];
-        site.cluster.apply(&Command::NodeRegistered { at, node: node.clone(), facts, running });
+        site.cluster.apply(
+            &Operation::NodeRegistered { node: node.clone(), facts, running, features: None }
+                .at(at),
+        );
         assert_eq!(starts(&site), []);
-        site.cluster.apply(&Command::EpilogComplete { at, job, attempt, node, rc: 0 });
+        site.cluster.apply(&Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at));
         assert_eq!(starts(&site), [wide]);
     }
 }

@@ -2,7 +2,7 @@
 
 use flurm_base::Span;
 use flurm_base::license::LicenseList;
-use flurm_model::{CLUSTER_VERSION_LIMITS, Limit, Reason};
+use flurm_model::{Limit, Reason};
 
 use crate::backfill::timeline::{Placed, length};
 use crate::pass::blocking::Lack;
@@ -234,7 +234,7 @@ impl<'a> Pass<'a> {
     fn backfill_time_limit(&mut self, job: &JobView, partition: &'a PartitionView) -> Option<u32> {
         let is_open = job.spec.time_limit.is_none()
             && job.time_limit == Limit::Unlimited
-            && self.policy.cluster().is_some_and(|it| it.version() >= CLUSTER_VERSION_LIMITS);
+            && self.policy.cluster().is_some();
         let is_backfilled = is_open && self.hints.is_none() && !self.is_tried(job, partition);
         is_backfilled.then_some(MINUTES_MAX)
     }
@@ -410,18 +410,36 @@ impl<'a> Pass<'a> {
             return false;
         }
         let over = self.over(partition);
-        let Some((placed, minutes)) = self.shorten(request, over) else {
-            return false;
+        let found = match self.policy.has_soft_time_min {
+            true => self.place_softly(request, over),
+            false => self.shorten(request, over).map(|(placed, it)| (placed, Limit::Max(it))),
         };
+        let Some((placed, limit)) = found else { return false };
         if self.limited(job, partition, &placed).is_some() {
             return false;
         }
-        self.take_licenses(job, licenses, length(Limit::Max(minutes), over));
+        self.take_licenses(job, licenses, length(limit, over));
         self.count_start(job, partition);
-        self.start(job, partition, placed, length(Limit::Max(minutes), over));
+        self.start(job, partition, placed, length(limit, over));
         let start = self.starts.last_mut().expect("a start was just recorded");
-        start.time_limit = Some(minutes);
+        start.time_limit = (limit != job.time_limit).then(|| limit.or(MINUTES_MAX));
         true
+    }
+
+    /// Places the job as if it ended after `--time-min`, and returns the limit that it keeps. It must
+    /// stay off other jobs' reservations for all of that.
+    fn place_softly(
+        &mut self,
+        request: NodeRequest<'a, '_>,
+        over: Limit,
+    ) -> Option<(Placed, Limit)> {
+        let NodeRequest { job, partition, .. } = request;
+        let (least, limit) = (Limit::Max(job.spec.time_min?), job.time_limit_in(partition));
+        let gate = ReservationFilter::new(self.snapshot, &job.spec, limit);
+        let bounds = gate.bounds(self.snapshot.now).ok().filter(|_| least <= limit)?;
+        let placed =
+            self.place_now(NodeRequest { bounds: &bounds, ..request }, length(least, over));
+        Some((placed?, limit))
     }
 
     /// Finds the longest reduced time limit, at least `--time-min`, with which the job starts now.

@@ -77,7 +77,6 @@ impl HeadHints {
 
 /// Result of [`crate::Backlog::plan_head`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct HeadPass {
     /// Jobs to start, in order.
     pub starts: Vec<Start>,

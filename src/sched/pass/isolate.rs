@@ -52,14 +52,6 @@ pub fn snapshot_culprits(cluster: &Cluster, now: Time) -> Vec<Culprit> {
 pub fn plan_isolating(
     snapshot: &mut Snapshot,
     ledger: &Option<LimitUsage<'_>>,
-) -> (Result<Plan, Panic>, Vec<Culprit>) {
-    plan_isolating_under(snapshot, ledger, &Policy::default())
-}
-
-/// Like [`plan_isolating`], under the leader's `policy`.
-pub fn plan_isolating_under(
-    snapshot: &mut Snapshot,
-    ledger: &Option<LimitUsage<'_>>,
     policy: &Policy,
 ) -> (Result<Plan, Panic>, Vec<Culprit>) {
     let rules = (ledger, policy);
@@ -158,7 +150,7 @@ mod tests {
         }
         reset(true);
         inject(place, injected);
-        let (plan, culprits) = plan_isolating(&mut snapshot, &None);
+        let (plan, culprits) = plan_isolating(&mut snapshot, &None, &Policy::default());
         reset(false);
         let started = plan.ok().map(|plan| plan.starts.iter().map(|start| start.job.0).collect());
         (started, culprits.iter().map(|culprit| culprit.job.0).collect())

@@ -5,7 +5,10 @@
 
 use std::sync::Arc;
 
+use std::collections::BTreeSet;
+
 use flurm_base::Span;
+use flurm_model::NodeName;
 use flurm_model::{JobLimits, Limit, Reason, Reservation};
 
 use crate::backfill::timeline::Placed;
@@ -186,6 +189,7 @@ impl<'a> Pass<'a> {
     ) -> Option<JobLimits<'l>> {
         let shortest =
             job.spec.time_min.filter(|_| self.backfill.is_some() && job.spec.deadline.is_none());
+        let shortest = shortest.filter(|_| !self.policy.has_soft_time_min);
         let time_limit = shortest.map(Limit::Max).or(job.requested_time());
         Some(self.ledger.as_ref()?.of_job(&job.spec, &partition.conf.name, time_limit))
     }
@@ -220,7 +224,27 @@ impl<'a> Pass<'a> {
         placed: &Placed,
     ) -> Option<Reason> {
         let parts = placed.iter().map(|(_, part)| &part.placement);
-        self.tres_limits(job, partition)?.on_placements(parts).map(|violation| violation.reason)
+        self.exceeds_power_budget(placed).or_else(|| {
+            self.tres_limits(job, partition)?.on_placements(parts).map(|violation| violation.reason)
+        })
+    }
+
+    /// The reason of a job that would power up too many nodes, together with this pass's other starts.
+    fn exceeds_power_budget(&self, placed: &Placed) -> Option<Reason> {
+        let (budget, cluster) = (self.policy.power_budget?, self.policy.cluster()?);
+        let is_off =
+            |name: &&NodeName| cluster.node(name).is_some_and(|it| !cluster.is_powered(it));
+        let own = placed.iter().map(|(_, part)| &part.placement.node).filter(is_off);
+        let mut off = BTreeSet::from_iter(own);
+        off.first()?;
+        let started = self.starts.iter().flat_map(|start| &start.placements);
+        off.extend(started.map(|part| &part.node).filter(is_off));
+        let can_store = cluster.version() >= flurm_model::CLUSTER_VERSION_ACCESS;
+        (off.len() > budget).then_some(if can_store {
+            Reason::MaxPoweredNodes
+        } else {
+            Reason::Resources
+        })
     }
 
     /// Handles a job that the limit `certain` keeps from starting on any nodes.

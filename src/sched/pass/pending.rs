@@ -55,10 +55,7 @@ impl<'a> Pass<'a> {
             PartitionState::Inactive => return Some(Reason::PartitionInactive),
         }
         // The whole range of node counts must be within the limits.
-        let (least, most) = match self.snapshot.rules().is_legacy {
-            true => (size.nodes_max.unwrap_or(u32::MAX), size.nodes_min),
-            false => (size.nodes_min.max(1), size.nodes_max.unwrap_or(size.nodes_min)),
-        };
+        let (least, most) = (size.nodes_min.max(1), size.nodes_max.unwrap_or(size.nodes_min));
         if least < job.exemptions.nodes_min(conf)
             || Limit::Max(most) > job.exemptions.nodes_max(conf)
         {

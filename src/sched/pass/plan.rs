@@ -11,7 +11,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Chosen, Command, LimitUsage, NodeName, Reason, Start};
+use flurm_model::{Chosen, Command, LimitUsage, NodeName, Operation, Reason, Start};
 
 use crate::pass::queue::{Entry, queue};
 use crate::pass::state::Pass;
@@ -66,13 +66,13 @@ impl Plan {
         if self.starts.is_empty() && reasons.is_empty() {
             return None;
         }
-        Some(Command::Schedule { at, starts: self.starts.clone(), reasons })
+        Some(Operation::schedule(self.starts.clone(), reasons).at(at))
     }
 
     /// Returns the `Preempt` command, if the pass chose victims.
     pub fn preempt_command(&self, at: Time) -> Option<Command> {
         let Preempt { job, attempt, partition, victims } = self.preempt.clone()?;
-        Some(Command::Preempt { at, job, attempt, partition, victims })
+        Some(Operation::Preempt { job, attempt, partition, victims }.at(at))
     }
 }
 
@@ -83,10 +83,7 @@ pub fn schedule_command(
     selected: Vec<Vec<Chosen>>,
     reasons: Vec<(JobId, Reason)>,
 ) -> Command {
-    match selected.is_empty() {
-        true => Command::Schedule { at, starts, reasons },
-        false => Command::ScheduleSelected { at, starts, selected, reasons },
-    }
+    Operation::Schedule { starts, reasons, selected, submission: None }.at(at)
 }
 
 /// Maximum starts per pass, so that the command fits one log entry. The next pass continues.

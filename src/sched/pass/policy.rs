@@ -8,7 +8,6 @@ use flurm_model::{Cluster, Job, JobFlags, NodeAllocationState, PartitionName};
 
 /// Rules of a scheduling pass. The default restricts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Policy {
     /// Limits of backfill.
     pub backfill: BackfillLimits,
@@ -26,6 +25,10 @@ pub struct Policy {
     pub learns_run_times: bool,
     /// `pack_by_end_time`: a job on part of a node joins the jobs that end at about the same time.
     pub packs_by_end_time: bool,
+    /// `time_min_as_soft_limit`: a job that is backfilled by its `--time-min` keeps its limit.
+    pub has_soft_time_min: bool,
+    /// How many more nodes `max_powered_nodes` lets jobs power up.
+    pub power_budget: Option<usize>,
     /// The number of queue entries that get exactly Slurm's pending reasons and estimates.
     pub evaluation_depth: usize,
     /// See [`Policy::with_state`].
@@ -42,7 +45,6 @@ impl Eq for State {}
 
 /// Options of `SchedulerParameters` for jobs that cannot start yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BookingRules {
     /// `bf_busy_nodes`: prefer nodes that are in use.
     pub prefers_busy_nodes: bool,
@@ -58,7 +60,6 @@ pub struct BookingRules {
 
 /// Options of `PreemptParameters`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VictimRules {
     /// `reclaim_licenses`: preempt jobs for their licenses.
     pub reclaims_licenses: bool,

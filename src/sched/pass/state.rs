@@ -249,9 +249,7 @@ impl<'a> Pass<'a> {
         self.reasons.remove(&job.id);
         let (placements, chosen) =
             placed.into_iter().map(|(_, part)| (part.placement, part.chosen)).unzip();
-        if !self.snapshot.rules().is_legacy {
-            self.selected.push(chosen);
-        }
+        self.selected.push(chosen);
         self.starts.push(Start {
             job: job.id,
             attempt: job.attempt,

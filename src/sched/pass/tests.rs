@@ -2,15 +2,13 @@
 
 use flurm_base::Span;
 use flurm_model::{
-    Command, Errno, FORMAT_VERSION, Hold, JobSpec, Limit, Memory, NodeName, OverSubscribe,
-    PartitionConf, PartitionName, PartitionState, Reason, SelectUnit, Sharing, Size,
+    Errno, Hold, JobSpec, Limit, Memory, NodeName, Operation, OverSubscribe, PartitionConf,
+    PartitionName, PartitionState, Reason, SelectUnit, Sharing, Size,
 };
 
 use crate::feasible;
 use crate::plan;
-use crate::test_support::{
-    NOW, add_job, add_partition, change_node, cluster, cluster_at, line, set_unit,
-};
+use crate::test_support::{NOW, add_job, add_partition, change_node, cluster, line, set_unit};
 use crate::{JobView, STARTS_MAX};
 
 #[test]
@@ -202,15 +200,13 @@ fn whole_cores_are_handed_out() {
 
 #[test]
 fn one_task_per_core_takes_whole_cores() {
-    // From version 20, `CR_CPU` counts only the requested CPUs of those cores.
-    for (version, cpus) in [(19, 6), (FORMAT_VERSION, 3)] {
-        let mut s = cluster_at(version, &[8]);
-        change_node(&mut s, 0, |node| (node.cpus_per_core, node.cores_per_socket) = (2, 4));
-        set_unit(&mut s, SelectUnit::Cpu);
-        add_job(&mut s, 3, |_, spec| spec.size.tasks_per_core = Some(1));
-        add_job(&mut s, 3, |_, _| {});
-        assert_eq!(line(&s), format!("1=n1:{cpus}, 2=Resources"));
-    }
+    // `CR_CPU` counts only the requested CPUs of those cores.
+    let mut s = cluster(&[8]);
+    change_node(&mut s, 0, |node| (node.cpus_per_core, node.cores_per_socket) = (2, 4));
+    set_unit(&mut s, SelectUnit::Cpu);
+    add_job(&mut s, 3, |_, spec| spec.size.tasks_per_core = Some(1));
+    add_job(&mut s, 3, |_, _| {});
+    assert_eq!(line(&s), "1=n1:3, 2=Resources");
 }
 
 #[test]
@@ -350,7 +346,9 @@ fn only_changed_reasons_are_proposed() {
     add_job(&mut s, 1, |job, _| job.reason = Reason::Resources);
     let starts = plan(&s);
     let command = starts.command(NOW).expect("there is a start");
-    let Command::Schedule { starts, reasons, .. } = command else { panic!("a plan is a schedule") };
+    let Operation::Schedule { starts, reasons, .. } = &command.operation else {
+        panic!("a plan is a schedule")
+    };
     assert_eq!((starts.len(), reasons.len()), (1, 0));
     s.pending.remove(0);
     (s.nodes[0].cpus_used, s.nodes[0].jobs) = (1, 1);

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{AttemptId, BitSet, JobId, Time};
-use flurm_model::{Cluster, Command, Job, JobBase, Launch, NodeName, StopCause};
+use flurm_model::{Cluster, Command, Job, JobBase, Launch, NodeName, Operation, StopCause};
 
 use crate::preempt::suspended::tier;
 
@@ -31,7 +31,7 @@ impl TimeSlices {
         }
         let list =
             |jobs: &BTreeMap<JobId, AttemptId>| jobs.iter().map(|(id, at)| (*id, *at)).collect();
-        Some(Command::TakeTurns { at, stop: list(&self.stop), go: list(&self.go) })
+        Some(Operation::RotateTimeSlices { stop: list(&self.stop), go: list(&self.go) }.at(at))
     }
 }
 

@@ -405,5 +405,5 @@ fn returning_licenses<'a>(
     let parts = snapshot.room.going.iter().filter(|_| policy.preemption.reclaims_licenses);
     let ids: BTreeSet<JobId> = parts.map(|part| part.job).collect();
     let jobs = ids.into_iter().filter_map(|id| policy.job(id));
-    jobs.filter(|job| job.end.is_some() || job.making_room.is_some()).map(|job| &job.licenses[..])
+    jobs.filter(|job| job.end.is_some() || job.preempt_grace.is_some()).map(|job| &job.licenses[..])
 }

@@ -130,7 +130,7 @@ impl PreemptCandidates {
             let Some(allocation) = &job.allocation else { continue };
             let mode = cluster.preempt_mode(job);
             let is_aside = job.stands_aside();
-            let summary = job.making_room.is_some() || is_aside && !job.is_told();
+            let summary = job.preempt_grace.is_some() || is_aside && !job.is_told();
             let mut parts = Vec::new();
             for share in allocation.shares.iter().filter(|share| share.is_open()) {
                 let Some(node) = positions.get(&share.node) else { continue };

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use flurm_base::{JobId, Time};
 use flurm_model::{
-    Actor, CLUSTER_VERSION_SHAPES, Cluster, Command, Config, FORMAT_VERSION, GresPart, JobSpec,
-    Memory, NodeConf, NodeFacts, NodeName, PartitionConf, Reply, Sharing, Size,
+    Actor, Cluster, Config, GresPart, JobSpec, Memory, NodeConf, NodeFacts, NodeName, Operation,
+    PartitionConf, Reply, Sharing, Size,
 };
 use proptest::prelude::*;
 
@@ -13,8 +13,10 @@ use crate::feasible;
 use crate::plan;
 use crate::select::demand::Demand;
 use crate::select::place::place;
-use crate::test_support::{add_job, change_node, cluster, cluster_at, state_at, version};
-use crate::{Backlog, FullPass, JobView, NodeView, Plan, Policy, SampleSizes, Snapshot, could_run};
+use crate::test_support::{add_job, change_node, cluster, new_state};
+use crate::{
+    Backlog, FullPass, JobView, NodeView, Plan, Policy, SampleSizes, Snapshot, idle_node_count,
+};
 
 /// A random job: tasks, CPUs per task, memory, node counts, exclusive.
 type JobShape = (u32, u16, u8, u32, Option<u32>, bool, Option<u16>);
@@ -32,9 +34,9 @@ fn job_shape() -> impl Strategy<Value = JobShape> {
 fn snapshot() -> impl Strategy<Value = Snapshot> {
     let nodes = prop::collection::vec((1u32..5, 0u32..5, any::<bool>(), 1u32..3), 1..5);
     let jobs = prop::collection::vec(job_shape(), 1..6);
-    (version(), nodes, jobs).prop_map(|(version, nodes, jobs)| {
+    (nodes, jobs).prop_map(|(nodes, jobs)| {
         let cpus: Vec<u32> = nodes.iter().map(|(cpus, ..)| *cpus).collect();
-        let mut snapshot = cluster_at(version, &cpus);
+        let mut snapshot = cluster(&cpus);
         for (node, (cpus, used, usable, weight)) in snapshot.nodes.iter_mut().zip(&nodes) {
             node.cpus_used = (*used).min(*cpus);
             node.memory_used_mb = u64::from(node.cpus_used) * 500;
@@ -46,15 +48,13 @@ fn snapshot() -> impl Strategy<Value = Snapshot> {
         order.sort_by_key(|at| (snapshot.nodes[*at].weight, *at));
         snapshot.partitions[0].nodes = order;
         for (mut tasks, per, memory, least, most, alone, mut per_node) in jobs {
-            if version >= CLUSTER_VERSION_SHAPES {
-                // Admission refuses fewer tasks than nodes.
-                tasks = tasks.max(least);
-                // See `contradictory_task_counts_are_treated_as_in_slurm`.
-                per_node = per_node.filter(|each| match u32::from(*each) {
-                    each if tasks == 1 => each == 1,
-                    each => !(alone && most == Some(1) && each < tasks),
-                });
-            }
+            // Admission refuses fewer tasks than nodes.
+            tasks = tasks.max(least);
+            // See `contradictory_task_counts_are_treated_as_in_slurm`.
+            per_node = per_node.filter(|each| match u32::from(*each) {
+                each if tasks == 1 => each == 1,
+                each => !(alone && most == Some(1) && each < tasks),
+            });
             add_job(&mut snapshot, tasks, |_, spec| {
                 spec.size.cpus_per_task = Some(per);
                 spec.size.cpus_min = tasks * u32::from(per);
@@ -226,12 +226,7 @@ proptest! {
     fn every_start_is_accepted_by_the_cluster(snapshot in snapshot()) {
         let (mut cluster, config) = replicated(&snapshot);
         for job in &snapshot.pending {
-            let submit = Command::Submit {
-                at: snapshot.now,
-                key: None,
-                by: Actor { uid: 1, privileged: false },
-                spec: Box::new((*job.spec).clone()),
-            };
+            let submit = Operation::submit(None, Actor { uid: 1, privileged: false }, Box::new((*job.spec).clone())).at(snapshot.now);
             cluster.apply(&submit);
         }
         for _pass in 0..8 {
@@ -296,9 +291,8 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
         ..PartitionConf::default()
     };
     let config = Config { nodes, partitions: vec![main], ..Config::default() };
-    let is_legacy = snapshot.rules().is_legacy;
-    let mut cluster = state_at(if is_legacy { CLUSTER_VERSION_SHAPES - 1 } else { FORMAT_VERSION });
-    cluster.apply(&Command::Configure { at: Time(0), config: Box::new(config.clone()) });
+    let mut cluster = new_state();
+    cluster.apply(&Operation::configure(Box::new(config.clone())).at(Time(0)));
     let views: BTreeMap<&NodeName, &NodeView> =
         snapshot.nodes.iter().map(|view| (&view.name, view)).collect();
     for node in names.iter().filter(|name| views[name].usable) {
@@ -312,7 +306,9 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
             ..NodeFacts::default()
         };
         let (at, node, facts) = (Time(1), node.clone(), Box::new(facts));
-        cluster.apply(&Command::NodeRegistered { at, node, facts, running: Vec::new() });
+        cluster.apply(
+            &Operation::NodeRegistered { node, facts, running: Vec::new(), features: None }.at(at),
+        );
     }
     (cluster, config)
 }
@@ -383,7 +379,7 @@ fn what_could_run_is_found_among_few_nodes_or_all() {
         (wants(49, 2, true), true),
         (wants(50, 2, true), false),
     ] {
-        let summary = could_run(&real, small.now, &spec, &main);
+        let summary = idle_node_count(&real, small.now, &spec, &main).map(drop);
         assert_eq!(summary, feasible(&idle, &spec, &main), "{:?}", spec.size);
         assert_eq!(summary.is_ok(), runs, "{:?}", spec.size);
     }

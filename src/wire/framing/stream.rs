@@ -190,9 +190,6 @@ fn persistent_release(frame: &[u8]) -> Option<Release> {
     Release::from_version(number(at)?).filter(|_| opens.contains(&msg_type))
 }
 
-#[doc(hidden)]
-pub use crate::compat::stream::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

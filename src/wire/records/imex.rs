@@ -7,7 +7,6 @@ const PLUGIN_ID: u32 = 105;
 
 /// A job's channels, each with the hostlist that it is limited to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ImexChannels(pub Vec<(u32, Option<String>)>);
 
 impl ImexChannels {

@@ -40,6 +40,7 @@ use std::path::Path;
 
 use cases::{Answer, CASES, Case, Sample};
 use client::Clients;
+use flurm_base::BoxError;
 use flurm_wire::{Gen, Json, Release};
 use output::Shown;
 use serve::Server;
@@ -84,7 +85,12 @@ fn altered(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) 
     before.iter().filter_map(differ).collect()
 }
 
-fn ask(server: &Server, clients: &Clients, case: &Case, message: Answer) -> Result<Shown, String> {
+fn ask(
+    server: &Server,
+    clients: &Clients,
+    case: &Case,
+    message: Answer,
+) -> Result<Shown, BoxError> {
     server.set_replies(vec![(case.asks, clients.seal(message))]);
     let part = match case.sample {
         Sample::Controller(_) => "",
@@ -112,7 +118,7 @@ fn verdicts(
     server: &Server,
     clients: &Clients,
     case: &Case,
-) -> Result<Vec<Verdict>, String> {
+) -> Result<Vec<Verdict>, BoxError> {
     let mut g = Gen::distinct(release);
     let base = case.sample.make(&mut g);
     let drawn = g.drawn();
@@ -134,7 +140,7 @@ fn verdicts(
                 let lines: Vec<_> = changes.iter().map(|one| format!("    {one}\n")).collect();
                 if lines.is_empty() { "    not shown\n".into() } else { lines.concat() }
             }
-            Err(error) => format!("    refused: {}\n", error.trim()),
+            Err(error) => format!("    refused: {}\n", error.to_string().trim()),
         });
         verdicts.push(Verdict { field, printed });
     }

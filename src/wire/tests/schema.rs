@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
+use flurm_base::BoxError;
 use flurm_wire::hash::{HashKind, hash_block};
 use flurm_wire::{DbdMessage, FieldInfo, Message, Registered, Registry, Release, names};
 
@@ -17,10 +18,10 @@ const LOCK: &str = "schema.lock";
 const DOCUMENT: &str = "../../docs/reference/wire.md";
 
 #[expect(clippy::disallowed_methods, reason = "a test reads and, when told to, writes its data")]
-fn compare(file: &str, fresh: &str) -> Result<(), String> {
+fn compare(file: &str, fresh: &str) -> Result<(), BoxError> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(file);
     if std::env::var("UPDATE").is_ok() {
-        std::fs::write(&path, fresh).map_err(|error| error.to_string())?;
+        std::fs::write(&path, fresh)?;
         return Ok(());
     }
     let stored = std::fs::read_to_string(&path).map_err(|error| format!("{file}: {error}"))?;
@@ -32,7 +33,7 @@ fn compare(file: &str, fresh: &str) -> Result<(), String> {
     let gone = stored.difference(&fresh).map(|line| format!("- {line}"));
     let new = fresh.difference(&stored).map(|line| format!("+ {line}"));
     let lines: Vec<_> = gone.chain(new).take(40).collect();
-    Err(format!("{file} differs; UPDATE=1 rewrites it\n{}", lines.join("\n")))
+    Err(format!("{file} differs; UPDATE=1 rewrites it\n{}", lines.join("\n")).into())
 }
 
 /// Formats the lock line of a message and release: the value count, and a digest of the schema rows

@@ -2,7 +2,7 @@
 
 use flurm_base::JobId;
 use flurm_ctld::{Action, Identity, ReplyKind, Request, StartEstimates, ViewContext};
-use flurm_model::{Cluster, Command, Import, Job, JobBase, JobKey, Order, Reply};
+use flurm_model::{Cluster, Command, Import, Job, JobBase, JobKey, Operation, Order, Reply};
 use flurm_sched::{Backlog, FullPass, SampleSizes};
 use flurm_wire::records::{self, SignedCredential};
 use flurm_wire::{BATCH_STEP, Message, StepId};
@@ -81,7 +81,8 @@ impl<'a> Leader<'a> {
             private_data: 0,
             gather_s: 0,
             has_scheduler_log: false,
-            outlook: &StartEstimates::default(),
+            restrictions: Default::default(),
+            estimates: &StartEstimates::default(),
         };
         let action = flurm_ctld::decide(&request, &self.cluster, NOW);
         flurm_ctld::with_pack_nodes(action, &self.nodes.conf)
@@ -146,7 +147,7 @@ impl<'a> Leader<'a> {
         }
         for order in self.cluster.outstanding().collect::<Vec<_>>() {
             if let Order::Prepare { job, attempt, node } = order {
-                self.commit(&Command::NodePrepared { at: NOW, job, attempt, node, errno: 0 });
+                self.commit(&Operation::NodePrepared { job, attempt, node, errno: 0 }.at(NOW));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The commands of a case that change the cluster.
 
 use flurm_base::Span;
-use flurm_model::{Actor, BatchEnd, Command, DownCause, NodeChanges, NodeStateChange, Reply};
+use flurm_model::{Actor, BatchEnd, DownCause, NodeChanges, NodeStateChange, Operation, Reply};
 use flurm_node::access::Caller;
 use flurm_node::launch::{self, StepRequest};
 use flurm_wire::records::{LaunchTasks, NodeTasks, StepCreate, UpdateReservation};
@@ -125,7 +125,7 @@ impl Leader {
     fn epilog(&mut self, job: &str, node: &str, rc: u32) {
         let (at, node) = (self.now, node.into());
         let (job, attempt) = (self.job(job).id, self.job(job).attempt);
-        self.commit(&Command::EpilogComplete { at, job, attempt, node, rc });
+        self.commit(&Operation::EpilogComplete { job, attempt, node, rc }.at(at));
         self.settle();
     }
 
@@ -134,12 +134,12 @@ impl Leader {
         let update = |state| {
             let (state, reason) = (Some(state), Some("test".into()));
             let changes = Box::new(NodeChanges { state, reason, ..NodeChanges::default() });
-            Command::UpdateNode {
-                at,
+            Operation::UpdateNode {
                 node: node.into(),
                 by: Actor { uid: 0, privileged: true },
                 changes,
             }
+            .at(at)
         };
         self.commit(&match state {
             "down" => update(NodeStateChange::Down),
@@ -147,8 +147,10 @@ impl Leader {
             "fail" => update(NodeStateChange::Fail),
             "resume" => update(NodeStateChange::Resume),
             "power_up" => update(NodeStateChange::PowerUp),
-            "not_responding" => Command::NodeNotResponding { at, node: node.into() },
-            "timed_out" => Command::NodeDown { at, node: node.into(), cause: DownCause::Silence },
+            "not_responding" => Operation::NodeNotResponding { node: node.into() }.at(at),
+            "timed_out" => {
+                Operation::NodeDown { node: node.into(), cause: DownCause::Silence }.at(at)
+            }
             other => panic!("unknown node state {other}"),
         });
         self.settle();
@@ -165,7 +167,7 @@ impl Leader {
             out_of_memory: false,
             node_restarted: false,
         };
-        self.commit(&Command::BatchComplete { at: self.now, end });
+        self.commit(&Operation::batch_complete(end).at(self.now));
         self.settle();
     }
 }

@@ -4,7 +4,7 @@ use flurm_base::{JobId, Time};
 use flurm_conf::{NodeState, RateLimit};
 use flurm_ctld::overload::RateLimiter;
 use flurm_ctld::{Action, Identity, Request, StartEstimates, ViewContext};
-use flurm_model::{Cluster, Command, Import, Job, Order, Reply};
+use flurm_model::{Cluster, Command, Import, Job, Operation, Order, Reply};
 use flurm_sched::{Backlog, SampleSizes};
 use flurm_wire::records::NodeRegistration;
 use flurm_wire::{Message, Release, UnixTime};
@@ -35,8 +35,8 @@ impl Leader {
         let now = Time::from_secs(START_S);
         let import = Import::new(now, site.config.clone(), None).expect("a valid configuration");
         let mut cluster = import.finish(site.conf.jobs.first_id).expect("a first state");
-        let command = Command::OfCluster { at: now, act: flurm_model::ClusterAct::PurgeExpired };
-        cluster.apply(&command.with(flurm_model::Addition::Settings(site.details.clone())));
+        let details = Box::new(site.details.clone());
+        cluster.apply(&Operation::ReplaceSettingDetails { details }.at(now));
         let limit = RateLimit::parse(&site.conf.slurmctld_parameters).expect("a valid rate limit");
         let (limiter, nodes) = (limit.map(RateLimiter::new), site.conf.nodes.clone());
         let mut leader =
@@ -114,7 +114,8 @@ impl Leader {
             private_data: conf.private_data,
             gather_s: 0,
             has_scheduler_log: false,
-            outlook: &StartEstimates::default(),
+            restrictions: Default::default(),
+            estimates: &StartEstimates::default(),
         };
         let action = flurm_ctld::decide(&request, &self.cluster, self.now);
         match flurm_ctld::with_pack_nodes(action, conf) {
@@ -158,7 +159,7 @@ impl Leader {
         let starts = plan.starts.clone();
         if starts.is_empty() && !pass.evaluations.is_empty() {
             let act = flurm_model::ClusterAct::StoreEvaluations(pass.evaluations);
-            self.commit(&Command::OfCluster { at: now, act });
+            self.commit(&Operation::OfCluster { act }.at(now));
         }
         self.commit(&flurm_sched::schedule_command(now, starts, pass.selected, pass.reasons));
         evictions.iter().for_each(|command| _ = self.commit(command));
@@ -168,17 +169,19 @@ impl Leader {
     fn due(&self) -> Vec<Command> {
         let (cluster, at, mut all) = (&self.cluster, self.now, Vec::new());
         let limits = cluster.time_limits_reached(at);
-        all.extend(limits.map(|(job, attempt)| Command::TimeLimitReached { at, job, attempt }));
-        all.extend(cluster.warnings_due(at).map(|(job, attempt)| Command::Warn {
-            at,
-            job,
-            attempt,
-        }));
+        all.extend(
+            limits.map(|(job, attempt)| Operation::TimeLimitReached { job, attempt }.at(at)),
+        );
+        all.extend(
+            cluster.warnings_due(at).map(|(job, attempt)| Operation::Warn { job, attempt }.at(at)),
+        );
         let over = cluster.reservations_over(at).into_iter();
-        all.extend(over.map(|name| Command::ReservationOver { at, name }));
+        all.extend(over.map(|name| Operation::ReservationOver { name }.at(at)));
         let steps = cluster.power_due(at).into_iter();
-        all.extend(steps.map(|(step, nodes)| Command::Power { at, step, nodes }));
-        all.extend(cluster.purge_next().filter(|next| *next <= at).map(|_| Command::Purge { at }));
+        all.extend(steps.map(|(step, nodes)| Operation::Power { step, nodes }.at(at)));
+        all.extend(
+            cluster.purge_next().filter(|next| *next <= at).map(|_| Operation::Purge.at(at)),
+        );
         all
     }
 
@@ -189,26 +192,26 @@ impl Leader {
         }
         let command = match order {
             Order::Launch { job, attempt, node } => {
-                Command::LaunchConfirmed { at, job, attempt, node }
+                Operation::LaunchConfirmed { job, attempt, node }.at(at)
             }
             Order::Prepare { job, attempt, node } => {
-                Command::NodePrepared { at, job, attempt, node, errno: 0 }
+                Operation::NodePrepared { job, attempt, node, errno: 0 }.at(at)
             }
             Order::Terminate { job, attempt, node, .. } => {
-                Command::EpilogComplete { at, job, attempt, node, rc: 0 }
+                Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at)
             }
             Order::Signal { job, attempt, sequence, .. } => {
-                Command::SignalDelivered { job, attempt, sequence }
+                Operation::SignalDelivered { job, attempt, sequence }.at(Time(0))
             }
             Order::Suspend { job, attempt, node, sequence, .. } => {
-                Command::SuspensionTold { at, job, attempt, node, sequence }
+                Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at)
             }
             Order::Power { program, since, nodes } => {
-                Command::PowerTold { at, program, since, nodes }
+                Operation::PowerProgramRan { program, since, nodes }.at(at)
             }
             Order::Mail { job, kind, written } => {
                 text += &format!("{:?} ", self.view().envelope(job, kind, written));
-                Command::MailSent { at, job, kind, written }
+                Operation::MailSent { job, kind, written }.at(at)
             }
             other => panic!("{other:?} needs the daemons"),
         };

@@ -36,9 +36,8 @@ fn slurm_conf(case: &Case) -> String {
 
 impl Site {
     pub(super) fn of(case: &Case) -> Self {
-        let load = |name: &str| -> Result<String, String> { Ok(case.file(name).to_owned()) };
-        let (conf, more) = flurm_conf::parse_with_details(&|_| Ok(slurm_conf(case)), "slurm.conf")
-            .expect("slurm.conf");
+        let load = |name: &str| Ok(case.file(name).to_owned());
+        let conf = flurm_conf::parse(&|_| Ok(slurm_conf(case)), "slurm.conf").expect("slurm.conf");
         let flurm = FlurmConf::parse(&load, "flurm.conf", &conf).expect("flurm.conf");
         let mut config = flurm_ctld::cluster_config(&conf, 0);
         let topologies = match case.file("topology.yaml") {
@@ -50,7 +49,7 @@ impl Site {
         };
         let topologies = topologies.expect("topologies");
         flurm_ctld::topology_names::configure(&mut config, &conf, &topologies);
-        let mut details = flurm_ctld::setting_details(&conf, &more, &topologies);
+        let mut details = flurm_ctld::setting_details(&conf, &topologies);
         let resources = flurm_conf::ResourcesConf::parse(&load, "resources.yaml", &conf);
         details.resources = resources.expect("resources.yaml").resources;
         let settings = &mut config.settings;

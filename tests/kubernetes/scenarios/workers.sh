@@ -8,6 +8,11 @@ is_draining() { eventually "$1 drains" matches '^draining flurm-operator:' node_
 scenario_jobs() {
     local id workers="$node_set-0 $node_set-1"
     all_idle
+    expect "the default memory" "$(as_user srun -Q printenv SLURM_MEM_PER_CPU)" 512
+    # shellcheck disable=SC2016
+    expect "pods outside the NetworkPolicy" "$(kubectl get pods -o name -l \
+        "flurm.dev/cluster,$(kubectl get networkpolicy flurm -o go-template \
+            --template '{{range $k, $v := .spec.podSelector.matchLabels}}{{$k}}!={{$v}}{{end}}')")" ""
     expect "srun" "$(as_user srun -Q -N2 --mem 10 hostname | sorted)" "$workers"
     id="$(submit 'srun id -un && srun hostname' -N2)"
     completes "$id"

@@ -153,7 +153,7 @@ fn a_bad_configuration_stops_it_with_the_cause() {
         ("StoragePass=wrong-secret", 0o600, "password authentication failed"),
         ("StorageLoc=missing", 0o600, "\"missing\" does not exist"),
         ("StorageParameters=sslmode=require", 0o600, "server does not support TLS"),
-        ("StorageParameters=sslcrl=/crl", 0o600, "`sslcrl` is not supported"),
+        ("StorageParameters=sslcrl=/crl", 0o600, "`sslcrl` is refused"),
         ("AuthAltTypes=auth/jwt", 0o600, "needs AuthAltParameters"),
     ] {
         fs::write(&path, format!("{good}{line}\n")).expect("write slurmdbd.conf");

@@ -13,7 +13,9 @@ use crate::{BOB, alice, first_text};
 const SCRIPT_BYTES: usize = 700_000;
 
 fn start(flurm_conf: &str) -> Cluster {
-    Cluster::prepared(&ClusterSpec::small().nodes(1).line("MinJobAge=2"), |dir| {
+    // A debug build on a busy machine can take more than 10 s to store a script of megabytes.
+    let shape = ClusterSpec::small().nodes(1).line("MinJobAge=2").line("MessageTimeout=60");
+    Cluster::prepared(&shape, |dir| {
         let text = fs::read_to_string(dir.join("flurm.conf")).unwrap() + flurm_conf;
         fs::write(dir.join("flurm.conf"), text).unwrap();
     })

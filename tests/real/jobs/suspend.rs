@@ -54,7 +54,14 @@ fn suspended_job_stops_releases_its_cpus_and_resumes() {
         grows(&ticks);
         let denied = client.clone().user(crate::BOB).run("scontrol", &["suspend", &name]).refused();
         assert!(denied.contains("Access/permission denied"), "{denied}");
-        client.run("scontrol", &["suspend", &name]).ok();
+        // Slurm 26.05.0 to 26.05.5 let the owner do it.
+        if !against_slurm() {
+            for verb in ["suspend", "resume"] {
+                let denied = client.run("scontrol", &[verb, &name]).refused();
+                assert!(denied.contains("Access/permission denied"), "{denied}");
+            }
+        }
+        root.run("scontrol", &["suspend", &name]).ok();
         let shown = client.job(id);
         assert_eq!((shown.get("JobState"), shown.get("Priority")), ("SUSPENDED", "0"));
         assert!(!shown.get("SuspendTime").starts_with("None"), "{shown:?}");

@@ -171,7 +171,7 @@ fn console_opens_the_data_directory_of_0_1_0() {
     let dir = std::env::temp_dir().join(format!("flurm-{}-console", std::process::id()));
     fs::create_dir_all(&dir).unwrap();
     let mut tar = Command::new("tar");
-    tar.arg("-xzf").arg(repository().join("tests/real/upgrades/0.1.0.tar.gz"));
+    tar.arg("-xzf").arg(repository().join("tests/real/upgrades/archives/0.1.0.tar.gz"));
     assert!(tar.arg("-C").arg(&dir).arg("state").status().unwrap().success());
     let directory = dir.join("state/flurm-c1");
     let (offline, before) = (Offline("--data-dir", &directory), checksums(&directory));

@@ -29,7 +29,7 @@ fn is_refused_soon(cluster: &Cluster, partition: &str) {
 }
 
 #[test]
-fn a_vanished_user_keeps_access_and_limits_until_the_name_is_reassigned() {
+fn a_vanished_users_jobs_keep_their_limits_and_wait_until_the_user_is_back() {
     if against_slurm() {
         return skip("Slurm needs slurmdbd for associations");
     }
@@ -45,25 +45,25 @@ fn a_vanished_user_keeps_access_and_limits_until_the_name_is_reassigned() {
     let client = alice(&cluster);
     let first = client.sbatch(&[], UNTIL_FINISHED);
     reaches(&client, first, "RUNNING");
-    let submit_beyond_limit = || {
-        expire_caches(&cluster);
-        let id = client.sbatch(&[], "true");
-        eventually("the limit holds the job", || {
-            let job = client.job(id);
-            if job.get("Reason") == "AssocMaxJobsLimit" { Ok(id) } else { Err(job) }
-        })
+    let second = client.sbatch(&[], "true");
+    let waits_for = |reason: &str| {
+        eventually(&format!("the job waits for {reason}"), || {
+            let shown = client.run("squeue", &["-h", "-j", &second.to_string(), "-o%r"]).ok();
+            if shown.contains(reason) { Ok(()) } else { Err(shown) }
+        });
     };
+    waits_for("AssocMaxJobsLimit");
 
     set_entry(&cluster, "passwd", ALICE, "");
-    let from_cache = submit_beyond_limit();
     cluster.kill("c1");
     start(&cluster, &["c1"]);
     cluster.wait_leader();
-    let from_state = submit_beyond_limit();
+    is_refused_soon(&cluster, "main");
     finish(&cluster, first);
-    for id in [from_cache, from_state] {
-        assert_eq!(ended(&client, id).get("JobState"), "COMPLETED");
-    }
+    assert_eq!(ended(&client, first).get("JobState"), "COMPLETED");
+    waits_for("is not known");
+    set_entry(&cluster, "passwd", "", "");
+    assert_eq!(ended(&client, second).get("JobState"), "COMPLETED");
 
     set_entry(&cluster, "passwd", ALICE, &format!("{ALICE}:x:70001:70001:::\n"));
     expire_caches(&cluster);
@@ -71,7 +71,7 @@ fn a_vanished_user_keeps_access_and_limits_until_the_name_is_reassigned() {
 }
 
 #[test]
-fn a_vanished_group_stays_but_a_removed_member_does_not() {
+fn a_vanished_group_admits_no_job_and_stays_with_a_running_one() {
     if against_slurm() {
         return skip("FLURM's own cache");
     }
@@ -83,20 +83,17 @@ fn a_vanished_group_stays_but_a_removed_member_does_not() {
     set_entry(&cluster, "group", "lab", &format!("lab:x:70002:{ALICE}\n"));
     start(&cluster, &["c1", "n1"]);
     cluster.wait_idle();
-    let runs_in_group = |output: &str| {
-        expire_caches(&cluster);
-        alice(&cluster).sbatch(&["-p", "lab", "-o", output], "id -G");
-        let groups = format!("{} 70002\n", identity(ALICE).1);
-        assert_eq!(first_text(&cluster.work().join(output)), groups);
-    };
-    runs_in_group("before");
+    let script = format!("echo > started; {UNTIL_FINISHED}; srun id -G > new; mv new groups");
+    let running = alice(&cluster).sbatch(&["-p", "lab"], &script);
+    first_text(&cluster.work().join("started"));
     set_entry(&cluster, "group", "lab", "");
-    runs_in_group("without-group");
-    set_entry(&cluster, "passwd", ALICE, "");
-    runs_in_group("without-both");
-
-    set_entry(&cluster, "passwd", "", "");
-    set_entry(&cluster, "group", "lab", "lab:x:70002:\n");
     expire_caches(&cluster);
     is_refused_soon(&cluster, "lab");
+    set_entry(&cluster, "passwd", ALICE, "");
+    expire_caches(&cluster);
+    finish(&cluster, running);
+    assert_eq!(
+        first_text(&cluster.work().join("groups")),
+        format!("{} 70002\n", identity(ALICE).1)
+    );
 }

@@ -40,7 +40,7 @@ fn completes_undisturbed(client: &Client, id: u32) {
 
 /// Lays out a cluster whose daemons find hosts and users only in files of its directory, so that
 /// no query leaves the machine. They read `named.conf`, which lists the controllers by name.
-pub(super) fn with_own_names(shape: &ClusterSpec, name: &str) -> Cluster {
+pub(crate) fn with_own_names(shape: &ClusterSpec, name: &str) -> Cluster {
     let dir = std::env::temp_dir().join(format!("flurm-{}-{name}", std::process::id()));
     let cluster = Cluster::lay_out(shape, &dir);
     fs::write(dir.join("nsswitch.conf"), "hosts: files\npasswd: files\ngroup: files\n").unwrap();
@@ -57,12 +57,14 @@ pub(super) fn with_own_names(shape: &ClusterSpec, name: &str) -> Cluster {
 
 /// Writes the hosts file in place, because it is bind-mounted.
 fn set_hosts(cluster: &Cluster, last_line: &str) {
-    let text = format!("127.0.0.1 c1\n127.0.0.2 c2\n{last_line}\n");
+    // srun listens on the address of its host.
+    let own = fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+    let text = format!("127.0.0.1 c1 localhost {own}127.0.0.2 c2\n{last_line}\n");
     fs::write(cluster.folder.join("hosts"), text).unwrap();
 }
 
 /// Starts daemons of a cluster from [`with_own_names`].
-pub(super) fn start(cluster: &Cluster, names: &[&str]) {
+pub(crate) fn start(cluster: &Cluster, names: &[&str]) {
     names.iter().for_each(|name| start_with(cluster, name, &[]));
 }
 
@@ -169,13 +171,14 @@ fn a_user_is_found_later_and_kept_across_an_election() {
     });
     completes_undisturbed(&client, id);
 
+    // The directory denies its users, as a stopped sssd does.
+    let running = running_on(&cluster, "n1");
     fs::write(&passwd, &others).unwrap();
-    let held = client.sbatch(&["--hold"], "true");
     cluster.kill(&cluster.wait_leader());
     cluster.wait_leader();
-    // The node does not know the user either, and takes it from the credential.
-    cluster.client().run("scontrol", &["release", &held.to_string()]).ok();
-    completes_undisturbed(&client, held);
+    client.run("srun", &["--overlap", &format!("--jobid={running}"), "true"]).ok();
+    finish(&cluster, running);
+    completes_undisturbed(&client, running);
     let shown = cluster.client().run("scontrol", &["show", "assoc_mgr", "flags=users"]).ok();
     let (uid, _) = flurm_tests::client::identity(ALICE);
     assert!(shown.contains(&format!("UserName={ALICE}({uid})")), "{shown}");

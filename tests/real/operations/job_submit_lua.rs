@@ -122,19 +122,23 @@ fn a_script_sees_the_owner_and_host_with_every_client() {
 #[test]
 fn a_script_sets_what_users_may_not() {
     let body = "job.nice = slurm.NICE_OFFSET - 5 job.admin_comment = 'seen' job.req_switch = 1\n\
-        job.selinux_context = 'a_u:a_r:a_t:s0' job.site_factor = -7\n\
+        job.site_factor = -7\n\
+        if job.name == 'confined' then job.selinux_context = 'a_u:a_r:a_t:s0' end\n\
         if job.name == 'urgent' then job.priority = 4242 end";
     let modify = "function slurm_job_modify(job, record)\n\
         job.admin_comment = record.admin_comment .. record.site_factor return slurm.SUCCESS end";
     let cluster = cluster("lua", &format!("{}{modify}", on_submit(body)));
     let client = alice(&cluster);
     let id = client.sbatch(&["--begin=now+1day"], "true");
-    let names = ["Nice", "AdminComment", "SELinuxContext", "Switches"];
+    let names = ["Nice", "AdminComment", "Switches"];
     let record = client.job(id);
-    assert_eq!(names.map(|name| record.get(name)), ["-5", "seen", "a_u:a_r:a_t:s0", "1@00:05:00"]);
+    assert_eq!(names.map(|name| record.get(name)), ["-5", "seen", "1@00:05:00"]);
     let update = |change: &str| client.run("scontrol", &["update", &format!("job={id}"), change]);
     // Slurm refuses a user's update to which the script adds an admin comment.
     if !against_slurm() {
+        assert!(
+            client.try_sbatch(&["-J", "confined"], "true").refused().contains("selinux_context")
+        );
         update("comment=mine").ok();
         let record = client.job(id);
         assert_eq!([record.get("Comment"), record.get("AdminComment")], ["mine", "seen-7"]);

@@ -164,7 +164,7 @@ fn submit_needs_an_allowed_account_and_qos() {
 const LIMITED: &str = "\
 QOS - normal
 QOS - two:MaxTRESPerUser=cpu=2:MaxSubmitJobsPerUser=2
-Cluster - 'try':Fairshare=1
+Cluster - 'try':Fairshare=1:QOS='normal,two'
 Parent - 'root'
 Account - 'jobs':MaxJobs=1
 Account - 'cpus':GrpTRES=cpu=3
@@ -244,7 +244,7 @@ fn limits_keep_jobs_pending_with_their_reason() {
 const GPUS: &str = "\
 QOS - normal
 QOS - gpus:MaxTRESPerUser=gres/gpu=2:GrpTRES=gres/gpu=3:MaxTRESPerJob=gres/gpu=2:Flags=DenyOnLimit
-Cluster - 'try'
+Cluster - 'try':QOS='normal,gpus'
 Parent - 'root'
 Account - 'physics'
 Parent - 'physics'

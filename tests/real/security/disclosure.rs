@@ -1,31 +1,10 @@
-//! Ways to the data of others, and to the options of `MailProg`, that Slurm leaves open.
+//! Ways to the data of others that Slurm leaves open.
 
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Accounting, Cluster, ClusterSpec, Release, skip};
+use flurm_tests::{Accounting, ClusterSpec, Release, skip};
 
 use super::write_cost::{recorded_array, sacctmgr, site};
 use crate::{BOB, alice};
-
-#[test]
-fn a_mail_user_that_resembles_an_option_is_refused() {
-    if against_slurm() {
-        return skip("Slurm accepts it");
-    }
-    let cluster = Cluster::start(&ClusterSpec::small());
-    let alice = alice(&cluster);
-    let id = alice.sbatch(&["-H", "--mail-type=END", "--mail-user=a-b@c-d"], "true");
-    for ran in [
-        alice.try_sbatch(&["--mail-user=-v"], "true"),
-        alice.try_sbatch(&["--mail-user=a,-v"], "true"),
-        alice.try_sbatch(&["-n1", ":", "--mail-user=-v"], "true"),
-        alice.run("srun", &["--mail-user=-v", "true"]),
-        alice.run("scontrol", &["update", &format!("JobId={id}"), "MailUser=-v"]),
-    ] {
-        let printed = ran.refused();
-        assert!(printed.contains("Invalid argument"), "{printed}");
-    }
-    assert_eq!(alice.job(id).get("MailUser"), "a-b@c-d");
-}
 
 #[test]
 fn a_coordinator_sees_nothing_of_other_accounts() {

@@ -23,10 +23,7 @@ fn daemons_refuse_use_jwt_client_ids() {
         for option in ["use_jwt_client_ids", "use_jwt_client_ids_only"] {
             fs::write(&conf, format!("{text}AuthAltParameters={option}\n")).unwrap();
             let error = cluster.client().run(binary(daemon).to_str().unwrap(), arguments).refused();
-            assert!(
-                error.replace('`', "").contains(&format!("{option} is not supported")),
-                "{error}"
-            );
+            assert!(error.contains(&format!("`{option}` is refused")), "{error}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Authentication and permissions.
 
 pub(crate) mod access;
+mod corrections;
 mod disclosure;
 mod extreme_requests;
 pub(crate) mod hostile;
@@ -11,7 +12,10 @@ mod node_requests;
 mod open_files;
 pub(crate) mod ownership;
 mod permissions;
+mod restrictions;
+mod revocation;
 pub(crate) mod rights;
 mod slow_requests;
 pub(crate) mod slurm_auth;
+mod users_text;
 mod write_cost;

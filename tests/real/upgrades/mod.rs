@@ -1,8 +1,7 @@
 //! Upgrades, handovers, backups and recovery. The commands come from the operations guide.
 
 mod apply_panics;
-mod explain;
-mod federation;
+mod archives;
 mod frozen;
 mod handover;
 mod policy;

@@ -1,5 +1,4 @@
-//! An upgrade keeps the order of the queue and the access rules of 0.2.0, and stops at the policies
-//! that it cannot keep.
+//! An upgrade keeps the order of the queue and the access rules of 0.2.0.
 
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
@@ -7,7 +6,8 @@ use std::path::PathBuf;
 use flurm_tests::conf::against_slurm;
 use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
 
-use super::rolling::{VERSION_0_2_0, install, own_version};
+use super::archives::unpack;
+use super::released::restart_with_this_build;
 use super::{flurm, healthy};
 use crate::{alice, reaches};
 
@@ -64,8 +64,7 @@ fn priority_type(cluster: &Cluster) -> String {
 fn finalize_and_check(cluster: &Cluster, running: &str) {
     let root = cluster.client();
     assert_policies(cluster, running);
-    let output = flurm(&root, &["upgrade", "finalize"]).ok();
-    assert!(output.contains("write `PriorityType=priority/multifactor`"), "{output}");
+    flurm(&root, &["upgrade", "finalize"]).ok();
     root.run("scontrol", &["reconfigure"]).ok();
     assert_policies(cluster, running);
     assert_eq!(priority_type(cluster), BASIC);
@@ -82,58 +81,45 @@ fn finalize_and_check(cluster: &Cluster, running: &str) {
 }
 
 #[test]
-fn a_cluster_of_version_19_keeps_its_policies() {
+fn a_stored_cluster_of_0_2_0_keeps_its_policies() {
     if against_slurm() {
-        return skip("needs hot reloads");
+        return skip("needs FLURM's data directories");
     }
-    // The line gives this build the state that 0.2.0 has without it.
-    let cluster = Cluster::prepared(&shape().line(BASIC), |dir| install(dir, VERSION_0_2_0));
+    let cluster = unpack("0.2.0-log", &shape().nodes(2).line("Licenses=solver:4"), "policy");
+    cluster.start_all();
     healthy(&cluster);
+    finalize_and_check(&cluster, &submit_jobs(&cluster));
+}
+
+#[test]
+fn an_upgrade_from_0_2_0_keeps_its_policies() {
+    let Some(released) = std::env::var_os("FLURM_0_2_0_BIN_DIR").map(PathBuf::from) else {
+        return skip("ci/upgrade builds release 0.2.0");
+    };
+    let shape = shape().controllers(3);
+    let cluster = Cluster::prepared(&shape, |dir| symlink(&released, dir.join("bin")).unwrap());
     let running = submit_jobs(&cluster);
-    edit(&cluster, "slurm.conf", |text| text.replace(BASIC, ""));
-    install(&cluster.folder, own_version());
-    flurm(&cluster.client(), &["upgrade", "apply"]).ok();
+    assert_policies(&cluster, &running);
+    restart_with_this_build(&cluster);
     finalize_and_check(&cluster, &running);
 }
 
 #[test]
-fn an_upgrade_from_0_2_0_keeps_policies_or_stops_first() {
-    let Some(previous) = std::env::var_os("FLURM_PREVIOUS_BIN_DIR").map(PathBuf::from) else {
-        return skip("ci/upgrade builds release 0.2.0");
-    };
-    let shape = shape().controllers(3).line("SuspendProgram=/bin/true\nResumeProgram=/bin/true");
-    let shape = shape.line("PreemptType=preempt/partition_prio\nPreemptMode=REQUEUE");
-    let cluster = Cluster::prepared(&shape, |dir| symlink(&previous, dir.join("bin")).unwrap());
-    let root = cluster.client();
-    healthy(&cluster);
-    let running = submit_jobs(&cluster);
-    assert_policies(&cluster, &running);
-    std::fs::remove_file(cluster.folder.join("bin")).unwrap();
-    install(&cluster.folder, own_version());
-    let stop = || {
-        let stopped = flurm(&root, &["upgrade", "apply"]);
-        assert_eq!(stopped.out, "", "a daemon was reloaded");
-        stopped.refused()
-    };
-
+fn apply_reloads_no_daemon_while_a_line_is_refused() {
+    if against_slurm() {
+        return skip("needs hot reloads");
+    }
+    let cluster = Cluster::start(&shape());
     for (line, error) in [
-        ("AuthAltParameters=use_jwt_client_ids", "`use_jwt_client_ids` is not supported"),
+        ("AuthAltParameters=use_jwt_client_ids", "`use_jwt_client_ids` is refused"),
         ("MaxJobCount=many", "no daemon was reloaded, because this release refuses"),
     ] {
         edit(&cluster, "slurm.conf", |text| format!("{text}\n{line}\n"));
-        let refusal = stop();
+        let stopped = flurm(&cluster.client(), &["upgrade", "apply"]);
+        assert_eq!(stopped.out, "", "a daemon was reloaded");
+        let refusal = stopped.refused();
         assert!(refusal.contains("slurm.conf:") && refusal.contains(error), "{refusal}");
         edit(&cluster, "slurm.conf", |text| text.replace(line, ""));
     }
-    let refusal = stop();
-    assert!(refusal.contains("`FenceProgram=SuspendProgram` in flurm.conf"), "{refusal}");
-    edit(&cluster, "flurm.conf", |text| text + "\nFenceProgram=SuspendProgram\n");
-    // The old daemons accept the line.
-    root.run("scontrol", &["reconfigure"]).ok();
-    let refusal = stop();
-    assert!(refusal.contains("youngest_first") && !refusal.contains("Fence"), "{refusal}");
-
-    flurm(&root, &["upgrade", "apply", "--accept", "preemption-order"]).ok();
-    flurm(&root, &["upgrade", "apply"]).ok();
-    finalize_and_check(&cluster, &running);
+    flurm(&cluster.client(), &["upgrade", "apply", "--accept", "preemption-order"]).ok();
 }

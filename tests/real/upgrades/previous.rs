@@ -1,16 +1,15 @@
-//! Rolling upgrades from builds of earlier releases. 0.2.0 shapes jobs and steps by other rules.
+//! The rolling upgrade from a build of release 0.4.0.
 
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use flurm_tests::accounting::Accounting;
 use flurm_tests::cluster::binary;
-use flurm_tests::process::Daemon;
-use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
+use flurm_tests::{Cluster, eventually, skip};
 
-use super::rolling::{VERSION_0_2_0, VERSION_0_3_0, assert_versions, own_version, put_script};
+use super::rolling::{assert_versions, own_version, put_script};
 use super::shaped_jobs::{JobSet, cluster_shape, create_gpus};
 use super::{flurm, healthy, under_load};
-use crate::{alice, first_text};
 
 const ALL: &[&str] = &["c1", "c2", "c3", "n1", "n2"];
 
@@ -53,62 +52,32 @@ fn transfer_leadership(cluster: &Cluster, number: u8) {
     });
 }
 
-#[test]
-fn shaped_jobs_survive_a_rolling_upgrade_from_0_2_0() {
-    upgrade_from("FLURM_PREVIOUS_BIN_DIR", VERSION_0_2_0);
+/// Waits until each of the controllers has written a snapshot, which the load makes them do.
+fn await_snapshots(cluster: &Cluster, controllers: &[&str]) {
+    let begun = SystemTime::now();
+    for name in controllers {
+        let path = cluster.folder.join(format!("state/flurm-{name}/snapshot"));
+        eventually(&format!("{name} writes a snapshot"), || {
+            let written = path.metadata().and_then(|file| file.modified()).ok();
+            (written > Some(begun)).then_some(()).ok_or(written)
+        });
+    }
 }
 
 #[test]
-fn shaped_jobs_survive_a_rolling_upgrade_from_0_3_0() {
-    upgrade_from("FLURM_0_3_0_BIN_DIR", VERSION_0_3_0);
-}
-
-#[test]
-fn jobs_get_slurms_cgroup_paths_once_no_rollback_is_possible() {
-    let Some(previous) = std::env::var_os("FLURM_0_3_0_BIN_DIR").map(PathBuf::from) else {
+fn shaped_jobs_survive_a_rolling_upgrade_from_0_4_0() {
+    let Some(previous) = std::env::var_os("FLURM_0_4_0_BIN_DIR").map(PathBuf::from) else {
         return skip("ci/upgrade builds the earlier releases");
     };
-    let shape = ClusterSpec::small().controllers(3).line("ProctrackType=proctrack/cgroup");
-    let cluster = Cluster::prepared(&shape, |dir| install(dir, &previous, &[]));
-    let client = alice(&cluster);
-    let switch = |upgraded| {
-        install(&cluster.folder, &previous, upgraded);
-        reload_and_compare(&cluster);
-    };
-    let start = |name: &str| {
-        let id = client.sbatch(&["-w", "n1"], &format!("echo $$ > {name}; sleep 1000"));
-        (id, first_text(&cluster.work().join(name)).trim().parse().unwrap())
-    };
-    let cancel = |(id, pid): (u32, u32)| {
-        let script = Daemon::found(pid).expect("the job has survived");
-        client.run("scancel", &[&id.to_string()]).ok();
-        script.wait_gone();
-    };
-    let has_slurms_paths =
-        || client.run("srun", &["-w", "n2", "cat", "/proc/self/cgroup"]).ok().contains("/step_0");
-    let old = start("old");
-    switch(ALL);
-    let new = start("new");
-    assert!(!has_slurms_paths());
-    switch(&[]);
-    cancel(new);
-    switch(ALL);
-    flurm(&cluster.client(), &["upgrade", "finalize"]).ok();
-    eventually("new jobs have Slurm's paths", || has_slurms_paths().then_some(()).ok_or("not yet"));
-    cancel(old);
-    cluster.wait_idle();
-}
-
-/// Upgrades from the programs in the directory that `variable` names, which have `version`.
-fn upgrade_from(variable: &str, version: u8) {
-    let Some(previous) = std::env::var_os(variable).map(PathBuf::from) else {
-        return skip("ci/upgrade builds the earlier releases");
-    };
+    let version = 27;
     // Clients wait while a reloaded controller replays its log, which is slow in a debug build.
     let shape = cluster_shape().accounting(Accounting::Embedded).line("MessageTimeout=60");
     let cluster = Cluster::prepared(&shape, |dir| {
         create_gpus(dir);
         install(dir, &previous, &[]);
+        let path = dir.join("flurm.conf");
+        std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + "SnapshotEvery=100\n")
+            .unwrap();
     });
     healthy(&cluster);
     assert_versions(&cluster, version, version, ALL.len());
@@ -129,6 +98,8 @@ fn upgrade_from(variable: &str, version: u8) {
             running = pending.start();
             pending = JobSet::submit(&cluster, phase);
             if (1..ALL.len()).contains(&upgraded.len()) {
+                // The rollback then reads what this build has written.
+                await_snapshots(&cluster, &upgraded[..upgraded.len() - 1]);
                 // The state holds the resources of a step only while it runs.
                 reload_and_compare(&cluster);
                 let refusal = flurm(&cluster.client(), &["upgrade", "finalize"]).refused();

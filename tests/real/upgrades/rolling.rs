@@ -14,10 +14,6 @@ use super::{flurm, healthy, runbook, under_load};
 use crate::{UNTIL_FINISHED, alice, ended, finish, first_text, reaches};
 
 const DAEMONS: [&str; 3] = ["flurmctld", "flurmd", "flurmdbd"];
-/// The cluster version of release 0.2.0.
-pub(super) const VERSION_0_2_0: u8 = 19;
-/// The cluster version of release 0.3.0.
-pub(super) const VERSION_0_3_0: u8 = 26;
 
 /// The highest cluster version of the build under test.
 pub(crate) fn own_version() -> u8 {
@@ -26,11 +22,11 @@ pub(crate) fn own_version() -> u8 {
     String::from_utf8(refusal).unwrap().split_whitespace().last().unwrap().parse().unwrap()
 }
 
-/// The old and the new cluster version. The old build is this one, limited to a `released` version,
+/// The old and the new cluster version. The old build is this one, limited to the previous version,
 /// unless `ci/upgrade` provides a later build in `FLURM_NEXT_BIN_DIR`.
-fn versions(released: u8) -> (u8, u8) {
+fn versions() -> (u8, u8) {
     let own = own_version();
-    if std::env::var_os("FLURM_NEXT_BIN_DIR").is_some() { (own, own + 1) } else { (released, own) }
+    if std::env::var_os("FLURM_NEXT_BIN_DIR").is_some() { (own, own + 1) } else { (own - 1, own) }
 }
 
 fn put(dir: &Path, name: &str, make: impl FnOnce(&Path)) {
@@ -98,7 +94,7 @@ fn upgrade_rollback_and_finalize_disturb_no_client() {
     if against_slurm() {
         return skip("needs hot reloads");
     }
-    let (old, new) = versions(VERSION_0_2_0);
+    let (old, new) = versions();
     let shape = ClusterSpec::replicated()
         .nodes(2)
         .cpus(4)
@@ -160,7 +156,7 @@ fn an_upgrade_stops_at_a_broken_binary_and_waits_for_a_prolog() {
     if against_slurm() {
         return skip("needs hot reloads");
     }
-    let (old, new) = versions(VERSION_0_3_0);
+    let (old, new) = versions();
     let shape = ClusterSpec::small()
         .nodes(2)
         .accounting(Accounting::Sqlite)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
     Actor, Cluster, Command, Config, JobSpec, Limit, Memory, NodeConf, NodeFacts, NodeName,
-    PartitionConf, PartitionName, Placement, Size, Start,
+    Operation, PartitionConf, PartitionName, Placement, Size, Start,
 };
 
 use super::{ACTIONS, CommandView, STEP, Step, StepSpec};
@@ -52,16 +52,18 @@ impl Followed {
             real_memory_mb: 1_000,
             ..NodeFacts::default()
         };
-        followed.applies(&Command::Configure { at: NOW, config });
+        followed.applies(&Operation::configure(config).at(NOW));
         for node in ["a", "b"] {
             let (node, facts) = (NodeName::from(node), Box::new(facts.clone()));
-            followed.applies(&Command::NodeRegistered { at: NOW, node, facts, running: vec![] });
+            followed.applies(
+                &Operation::NodeRegistered { node, facts, running: vec![], features: None }.at(NOW),
+            );
         }
         let size = Size { memory: Some(Memory::PerNode(1)), ..Size::default() };
         let batch = Some(std::sync::Arc::default());
         let spec = Box::new(JobSpec { batch, size, requeue: Some(true), ..JobSpec::default() });
         let by = Actor { uid: 1_000, privileged: false };
-        followed.applies(&Command::Submit { at: NOW, key: None, by, spec });
+        followed.applies(&Operation::submit(None, by, spec).at(NOW));
         followed
     }
 
@@ -87,16 +89,16 @@ impl Followed {
             placements: vec![placement],
             time_limit: None,
         };
-        Command::Schedule { at: NOW, starts: vec![start], reasons: vec![] }
+        Operation::schedule(vec![start], vec![]).at(NOW)
     }
 
     fn confirmation(&self, attempt: AttemptId) -> Command {
-        Command::LaunchConfirmed { at: NOW, job: JOB, attempt, node: NodeName::from("a") }
+        Operation::LaunchConfirmed { job: JOB, attempt, node: NodeName::from("a") }.at(NOW)
     }
 
     fn epilog(&self) -> Command {
         let (attempt, node) = (self.attempt(), NodeName::from("a"));
-        Command::EpilogComplete { at: NOW, job: JOB, attempt, node, rc: 0 }
+        Operation::EpilogComplete { job: JOB, attempt, node, rc: 0 }.at(NOW)
     }
 
     /// Applies a command and checks its steps.
@@ -126,7 +128,7 @@ fn the_steps_of_the_product_are_those_of_the_specification() {
     assert_eq!(world.apply_and_check(&world.start(), &spec), Ok(1));
     assert_eq!(world.apply_and_check(&world.confirmation(world.attempt()), &spec), Ok(1));
     let node = NodeName::from("a");
-    let down = Command::NodeDown { at: NOW, node, cause: flurm_model::DownCause::Silence };
+    let down = Operation::NodeDown { node, cause: flurm_model::DownCause::Silence }.at(NOW);
     assert_eq!(world.apply_and_check(&down, &spec), Ok(1));
     assert_eq!(world.apply_and_check(&world.epilog(), &spec), Ok(1));
     assert!(world.cluster.job(JOB).unwrap().is_startable());
@@ -145,7 +147,7 @@ fn a_step_that_no_command_allows_is_refused_with_the_conjunct() {
     let mut world = Followed::new();
     let start = world.start();
     world.cluster.apply(&start);
-    let none = Command::Schedule { at: NOW, starts: vec![], reasons: vec![] };
+    let none = Operation::schedule(vec![], vec![]).at(NOW);
     let refused = world.check(&none, &spec).unwrap_err();
     assert!(refused.starts_with("Start: \"c.named\" does not hold"), "{refused}");
 
@@ -153,9 +155,11 @@ fn a_step_that_no_command_allows_is_refused_with_the_conjunct() {
     world.applies(&start);
     world.applies(&world.confirmation(world.attempt()));
     let late = world.epilog();
-    let Command::EpilogComplete { at, job, node, rc, .. } = late.clone() else { unreachable!() };
+    let Operation::EpilogComplete { job, node, rc, .. } = late.operation.clone() else {
+        unreachable!()
+    };
     world.cluster.apply(&late);
-    let other = Command::EpilogComplete { at, job, attempt: AttemptId(7), node, rc };
+    let other = Operation::EpilogComplete { job, attempt: AttemptId(7), node, rc }.at(late.at);
     let refused = world.check(&other, &spec).unwrap_err();
     assert!(refused.starts_with("EpilogDone: \"c.current\" does not hold"), "{refused}");
 }

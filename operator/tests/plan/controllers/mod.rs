@@ -134,6 +134,9 @@ impl Cluster {
         assert!(world.claims.keys().copied().eq(members()), "claims {:?}", world.claims);
         let files = world.config_map.as_ref().map(|(_, files)| files);
         assert!(files.is_some_and(|files| files.text.starts_with(&spec.slurm_conf)));
+        for line in ["\nSelectTypeParameters=CR_CPU_Memory\n", "\nDefMemPerCPU=512\n"] {
+            assert!(files.is_some_and(|files| files.text.contains(line)), "{line}");
+        }
         assert!(world.in_force.as_ref() == files, "outdated files are in force");
         for (ordinal, pod) in &world.pods {
             assert!(world.is_serving(*ordinal) && pod.image == image, "{ordinal} is outdated");

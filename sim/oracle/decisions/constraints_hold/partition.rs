@@ -4,6 +4,7 @@ use flurm_wire::Message;
 
 use super::{Start, text};
 use crate::reference::user_name;
+use crate::site::MEMBER;
 
 impl Start<'_, '_> {
     pub(super) fn has_changed_partitions(&self) -> bool {
@@ -47,7 +48,10 @@ impl Start<'_, '_> {
         let is_within = status.shares.iter().all(|it| it.cpus <= most);
         ensure!(is_within || !is_by_cpu || desc.shared == 0, "it exceeds MaxCPUsPerNode of {name}");
         let (groups, user) = (options.text("AllowGroups"), user_name(desc.user_id));
-        let is_member = groups.is_empty() || desc.user_id == 0 || options.has("AllowGroups", user);
+        let is_member = groups.is_empty()
+            || desc.user_id == 0
+            || options.has("AllowGroups", user)
+            || desc.user_id == MEMBER.0 && options.has("AllowGroups", MEMBER.1);
         ensure!(
             is_member || desc.group_id != desc.user_id,
             "{name} does not allow the group of {user}"

@@ -1,9 +1,9 @@
 //! The requests of `flurm`, to every kind of daemon.
 
 use flurm_ctld::NodeAction;
-use flurm_ctld::inspect::Query;
 use flurm_host::admin::Request;
 use flurm_host::admin::user::UserRequest;
+use flurm_query::inspect::Query;
 use flurm_wire::{Header, Release, frame};
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use flurm_ctld::metrics::Endpoint;
+use flurm_query::metrics::Endpoint;
 use flurm_wire::Message;
 
 use super::super::require;
@@ -95,7 +95,7 @@ pub(super) async fn run(draw: &mut Draw, rounds: usize) -> Result<(), String> {
                 false => (format!("{path}?{}", query(&names, draw)), token.clone()),
             };
             let measurement = Measurement::begin(USER);
-            let status = session.get(server, &target, &token).await.map(|it| it.0);
+            let status = session.http("GET", server, &target, &token).await.map(|it| it.0);
             let is_answered = status.is_some_and(|status| status != 500 || path == "/readyz");
             require(is_answered, || format!("{target:.200} got {status:?} on port {}", server.1))?;
             measurement.check(&target)?;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use flurm_ctld::Identity;
-use flurm_ctld::inspect::{CountQuery, ListQuery, Query, Selection, job_fields, node_fields};
+use flurm_host::Caller;
 use flurm_host::admin::{self, Request};
-use flurm_host::inquiry::Caller;
+use flurm_query::inspect::{CountQuery, ListQuery, Query, Selection, job_fields, node_fields};
 use serde_json::Value;
 
 use super::{Client, Jobs, require};
@@ -20,7 +20,9 @@ const TRIES_MAX: u32 = 60;
 /// Opens the client of the `flurm` command.
 pub(super) async fn tool(client: &Client) -> Result<admin::Client<SimEnv>, String> {
     let caller = Caller { own: Identity { uid: 0, gid: 0 }.into(), jwt: None, sockets: Vec::new() };
-    admin::Client::new(client.session.env(), CONF.as_ref(), caller).await
+    admin::Client::new(client.session.env(), CONF.as_ref(), caller)
+        .await
+        .map_err(|error| error.to_string())
 }
 
 pub(super) async fn run(client: &mut Client, jobs: &Jobs) -> Result<(), String> {
@@ -38,7 +40,8 @@ pub(super) async fn run(client: &mut Client, jobs: &Jobs) -> Result<(), String> 
     for (request, expected) in plain.into_iter().chain(queries) {
         let mut tries = 0;
         let reply = loop {
-            let reply = tool.ask::<Value>(&request, REPLY_MAX).await;
+            let reply =
+                tool.ask::<Value>(&request, REPLY_MAX).await.map_err(|error| error.to_string());
             tries += u32::from(is_healed());
             match reply {
                 Ok(reply)

@@ -34,6 +34,7 @@ pub(super) async fn run(client: &mut Client) -> Result<(), String> {
     client.session.change(&Message::RequestReconfigure).await?;
     require(is_applied(client).await, || "the reconfiguration added no partition".into())?;
     let rollback = tool.ask::<Value>(&Request::ConfRollback(None), REPLY_MAX).await;
+    let rollback = rollback.map_err(|error| error.to_string());
     // A repeated reconfiguration is itself the previous configuration.
     let is_strict = rollback.is_ok() && client.session.unanswered == 0;
     let remains = is_applied(client).await;

@@ -1,6 +1,6 @@
 //! The probes, metrics and dashboard of the controllers.
 
-use flurm_ctld::metrics::Endpoint;
+use flurm_query::metrics::Endpoint;
 use flurm_wire::Message;
 use flurm_wire::messages::TokenRequest;
 
@@ -48,7 +48,7 @@ async fn get(client: &mut Client, path: &str, token: &str) -> (u16, String) {
         for _ in &cluster.controllers {
             let at = client.ctx.rng.below(cluster.controllers.len() as u64) as usize;
             let server = (cluster.controllers[at], cluster.client_port);
-            match client.session.get(server, path, token).await {
+            match client.session.http("GET", server, path, token).await {
                 // A probe fails while there is no quorum.
                 Some((500, _)) if path.starts_with("/readyz") || path == "/livez" => {}
                 Some(response) if !TRANSIENT.contains(&response.0) => return response,

@@ -27,7 +27,9 @@ pub(super) async fn run(client: &mut Client, jobs: &Jobs) -> Result<(), String> 
             let ran = world::with(|w| w.history.effects().iter().any(is_start));
             require(ran || listed.pids.is_empty(), || format!("{name} lists {listed:?}"))?;
         }
-        if let Some((200, page)) = session.get((node, NODE_PORT), "/metrics/flurm", "").await {
+        if let Some((200, page)) =
+            session.http("GET", (node, NODE_PORT), "/metrics/flurm", "").await
+        {
             require(page.contains("flurm_ready"), || {
                 format!("{name} has the metrics {page:.600}")
             })?;

@@ -1,5 +1,6 @@
 //! `flurm conf check --files-only`: reads nothing outside the directory of slurm.conf.
 
+use std::io;
 use std::path::{Component, Path};
 
 use flurm_conf::{Conf, Diagnostic, Loader, PlugStack, Severity, StackLine};
@@ -15,17 +16,16 @@ fn is_named_within(dir: &Path, path: &str) -> bool {
 }
 
 /// Reads a regular file below `dir`. Symbolic links must stay there too.
-pub(super) fn load(dir: &Path, path: &str) -> Result<String, String> {
+pub(super) fn load(dir: &Path, path: &str) -> io::Result<String> {
     if !is_named_within(dir, path) {
-        return Err(OUTSIDE.to_owned());
+        return Err(io::Error::other(OUTSIDE));
     }
-    let real = |path: &Path| path.canonicalize().map_err(|error| error.to_string());
-    let file = real(Path::new(path))?;
-    if !file.starts_with(real(dir)?) {
-        return Err(OUTSIDE.to_owned());
+    let file = Path::new(path).canonicalize()?;
+    if !file.starts_with(dir.canonicalize()?) {
+        return Err(io::Error::other(OUTSIDE));
     }
     if !file.is_file() {
-        return Err("it is not a regular file".to_owned());
+        return Err(io::Error::other("it is not a regular file"));
     }
     conf_files::load(&file.to_string_lossy())
 }
@@ -42,7 +42,7 @@ pub(super) fn plugstack(load: Loader<'_>, conf: &Conf, slurm_conf: &Path) -> Vec
     };
     let stack = match load(&path) {
         Ok(text) => PlugStack::parse(&text, &path),
-        Err(cause) => return vec![error(&path, &cause)],
+        Err(cause) => return vec![error(&path, &cause.to_string())],
     };
     let outside = stack.lines.iter().filter_map(|line| match line {
         StackLine::Include(glob) if !is_named_within(dir, glob) => Some(error(glob, OUTSIDE)),

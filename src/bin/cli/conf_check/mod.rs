@@ -57,6 +57,13 @@ pub(super) fn run(path: &Path, options: Options) -> ExitCode {
     if findings.has_errors() { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
+/// Returns a line for each error in the files of this host.
+pub(super) fn errors(path: &Path) -> String {
+    let mut findings = Findings::new(&conf_files::load);
+    check(&conf_files::load, path, Options::default(), &mut findings);
+    findings.error_lines()
+}
+
 fn check(load: Loader<'_>, path: &Path, options: Options, findings: &mut Findings<'_>) {
     let conf = flurm_conf::parse(load, &path.to_string_lossy());
     let diagnostics = conf.as_ref().map_or_else(Vec::clone, |conf| conf.warnings.clone());

@@ -15,6 +15,7 @@ pub(super) fn plugstack(conf: &Conf, slurm_conf: &Path) -> Vec<Diagnostic> {
     let read = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
         runtime
             .block_on(async { flurm_host::plugstack::read(&Tokio::new(), conf, slurm_conf).await })
+            .map_err(|error| error.to_string())
     });
     let (plugins, mut found) = match read {
         Ok(read) => read,
@@ -38,7 +39,7 @@ pub(super) fn has_namespaces(conf: &Conf) -> bool {
 /// Reports a `NamespaceType` with which no node starts.
 pub(super) fn namespace_type(conf: &Conf, slurm_conf: &str) -> Vec<Diagnostic> {
     let error = flurm_node::namespace::is_configured(conf).err();
-    error.map(|text| about(slurm_conf, Severity::Error, text)).into_iter().collect()
+    error.map(|error| about(slurm_conf, Severity::Error, error.to_string())).into_iter().collect()
 }
 
 /// Validates job_container.conf for each node, and reports each finding once.

@@ -26,8 +26,6 @@ pub(crate) enum ScriptError {
     Invalid(String),
 }
 
-flurm_base::into_string!(ScriptError);
-
 /// Returns why the script at `path` cannot be used, if it cannot.
 pub(super) fn check(path: &str) -> Result<(), ScriptError> {
     let program = std::env::current_exe().unwrap_or_default().with_file_name("flurmlua");

@@ -35,14 +35,10 @@ impl Site<'_> {
     }
 
     fn check_script(&self, path: &str) -> Vec<Diagnostic> {
-        failure(
-            path,
-            if self.files_only {
-                (self.load)(path).map(drop)
-            } else {
-                script::check(path).map_err(String::from)
-            },
-        )
+        match self.files_only {
+            true => failure(path, (self.load)(path).map(drop)),
+            false => failure(path, script::check(path)),
+        }
     }
 
     fn has_bursts(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flurm_ctld::inspect::{CountQuery, ListQuery, Query, Selection};
+use flurm_query::inspect::{CountQuery, ListQuery, Query, Selection};
 
 use super::error::SyntaxError;
 

@@ -1,6 +1,6 @@
 //! Tab completion of commands, keywords, fields and their values.
 
-use flurm_ctld::inspect::{self, CountQuery, ListQuery, PAGE_MAX, Query, Reply, Selection};
+use flurm_query::inspect::{self, CountQuery, ListQuery, PAGE_MAX, Query, Reply, Selection};
 
 use super::command::COMMANDS;
 use super::text::escaped;
@@ -113,7 +113,7 @@ fn node_names(look_up: LookUp<'_>) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use flurm_ctld::inspect::NodeMap;
+    use flurm_query::inspect::NodeMap;
 
     use super::*;
 

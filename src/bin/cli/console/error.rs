@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use flurm_base::BoxError;
 use rustyline::error::ReadlineError;
 
 use super::offline::error::OfflineError;
@@ -42,8 +43,8 @@ pub(crate) enum ConsoleError {
     #[error("{}", crate::logging::escaped(&.0.to_string()))]
     Start(#[source] Box<Self>),
     /// The configuration or the credentials cannot be loaded.
-    #[error("{0}")]
-    Client(String),
+    #[error(transparent)]
+    Client(BoxError),
     /// A command's error, escaped.
     #[error("{0}")]
     Command(String),

@@ -1,6 +1,6 @@
 //! The `help` command.
 
-use flurm_ctld::inspect;
+use flurm_query::inspect;
 
 use super::command::{COMMANDS, misuse};
 use super::error::SyntaxError;

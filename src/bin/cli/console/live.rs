@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use flurm_ctld::inspect::{ErrorKind, Query, QueryError, Reply};
 use flurm_host::admin::health::{self, Health};
 use flurm_host::admin::{CallError, Client, DaemonInfo, RefusalCode, Request};
+use flurm_query::inspect::{ErrorKind, Query, QueryError, Reply};
 use flurm_rt_tokio::Tokio;
 use serde::de::DeserializeOwned;
 
@@ -43,7 +43,7 @@ impl Live {
     pub(in crate::cli) async fn new(conf: &Path) -> Result<Self, ConsoleError> {
         let client = Client::new(Tokio::new(), conf, crate::cli::explain::caller())
             .await
-            .map_err(ConsoleError::Client)?;
+            .map_err(|error| ConsoleError::Client(error.into()))?;
         Ok(Self { client, preferred: 0 })
     }
 

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use flurm_base::Time;
-use flurm_ctld::inspect::{ErrorKind, Query, QueryError, Reply};
+use flurm_query::inspect::{ErrorKind, Query, QueryError, Reply};
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
 use serde::Serialize;

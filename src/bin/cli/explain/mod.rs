@@ -1,21 +1,19 @@
 //! `flurm explain`: why a job is pending, its expected start, and changes that would start it now.
 
-mod legacy;
-
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use flurm_base::Time;
 use flurm_ctld::explain::{Explanation, Forecasts, JobExplanation, JobForecast, duration};
-use flurm_ctld::inspect::{Query, Reply};
+use flurm_host::Caller;
 use flurm_host::admin::Request;
-use flurm_host::inquiry::Caller;
+use flurm_query::inspect::QueryError;
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
 
 use super::console::error::ConsoleError;
-use super::console::live::{Live, LiveError};
+use super::console::live::Live;
 use super::console::text::{clipped, escaped, json};
 use super::operate::time_text;
 use crate::daemon::startup;
@@ -29,14 +27,6 @@ const NAME_MAX: usize = 40;
 /// Why a job cannot be explained.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ExplainError {
-    #[error("unexpected reply {0}")]
-    UnexpectedMessage(String),
-    #[error("unexpected reply")]
-    UnexpectedReply,
-    #[error("{}", flurm_ctld::explain::UNKNOWN_JOB)]
-    UnknownJob,
-    #[error("{0}")]
-    Errno(flurm_wire::Errno),
     #[error("{}", escaped(&.0.to_string()))]
     Query(#[source] Box<Self>),
     /// No controller answered, or it refused with this text.
@@ -48,17 +38,7 @@ pub(crate) enum ExplainError {
     Io(#[from] io::Error),
 }
 
-flurm_base::into_string!(ExplainError);
-
-/// Prints the explanation for the job ID expression `job`.
-///
-/// # Errors
-/// The job ID or configuration is invalid, or the request failed.
-pub fn run(conf: &Path, job: &str) -> Result<ExitCode, String> {
-    Ok(print(conf, job, false)?)
-}
-
-/// Like [`run`], optionally as JSON.
+/// Prints the explanation for the job ID expression `job`, optionally as JSON.
 pub(super) fn print(conf: &Path, job: &str, is_json: bool) -> Result<ExitCode, ExplainError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let explanation =
@@ -70,20 +50,9 @@ pub(super) fn print(conf: &Path, job: &str, is_json: bool) -> Result<ExitCode, E
     Ok(ExitCode::SUCCESS)
 }
 
-/// Older controllers know fewer requests.
 async fn ask(conf: &Path, job: &str) -> Result<Forecasts, ExplainError> {
-    let mut live = Live::new(conf).await?;
-    let reply = match live.ask(Request::Forecast(job.to_owned())).await {
-        Ok(forecasts) => return Ok(forecasts),
-        Err(LiveError::TooOld(_)) => live.query(&Query::Explain { id: job.to_owned() }).await,
-        Err(error) => Err(error),
-    };
-    match reply {
-        Ok(Reply::Explain(explanation)) => Ok(explanation.into()),
-        Ok(_) => Err(ExplainError::UnexpectedReply),
-        Err(LiveError::TooOld(_)) => Ok(legacy::ask(conf, job).await?.into()),
-        Err(LiveError::Query(error)) => Err(ExplainError::Controller(error.message)),
-    }
+    let forecasts = Live::new(conf).await?.ask(Request::Forecast(job.to_owned())).await;
+    forecasts.map_err(|error| ExplainError::Controller(QueryError::from(error).message))
 }
 
 pub(super) fn caller() -> Caller {

@@ -56,7 +56,7 @@ pub(super) fn run(conf: &Path, options: &Options) -> Result<ExitCode, MigrateErr
         let mut printed = None;
         migration::run(Tokio::new(), &copy, &mut |progress| print(progress, &mut printed))
             .await
-            .map_err(MigrateError::Accounting)
+            .map_err(|error| MigrateError::Accounting(error.into()))
     })?;
     omissions.iter().for_each(|omission| println!("Not copied: {omission}."));
     match options.is_final {

@@ -114,23 +114,23 @@ fn check_inactive(cluster: &Cluster) -> Result<(), MigrateError> {
 /// Returns a state with everything that has been acknowledged. Uses a temporary file in `dir`.
 async fn of_running(conf: &Path, dir: &Path) -> Result<Cluster, MigrateError> {
     let client = Client::new(Tokio::new(), conf, crate::cli::explain::caller()).await;
-    let client = client.map_err(MigrateError::NoFlurmState)?;
+    let client = client.map_err(MigrateError::no_flurm_state)?;
     let path = dir.join(format!("backup.{}.partial", std::process::id()));
     let failed = |source| MigrateError::File { path: path.clone(), source };
     let file = client.env().fs().open(&path, OpenMode::CreateNew).await.map_err(failed)?;
     std::fs::remove_file(&path).map_err(failed)?;
-    backup::download(&client, &file).await.map_err(MigrateError::NoFlurmState)?;
-    Ok(backup::read_state(&file).await.map_err(MigrateError::NoFlurmState)?.1)
+    backup::download(&client, &file).await.map_err(MigrateError::no_flurm_state)?;
+    Ok(backup::read_state(&file).await.map_err(MigrateError::no_flurm_state)?.1)
 }
 
 async fn of_stopped(conf: &Path, host: &str) -> Result<Cluster, MigrateError> {
     let client = Client::new(Tokio::new(), conf, crate::cli::explain::caller()).await;
     let health =
-        flurm_host::admin::health::survey(&client.map_err(MigrateError::NoFlurmState)?).await;
+        flurm_host::admin::health::survey(&client.map_err(MigrateError::no_flurm_state)?).await;
     if health.quorum {
         return Err(MigrateError::StillServing);
     }
     let stopped = Stopped::open(Tokio::new(), conf, &startup::own(), Some(host)).await;
-    let replayed = stopped.map_err(MigrateError::NoFlurmState)?.replay(&[]).await;
-    Ok(replayed.map_err(MigrateError::NoFlurmState)?.cluster)
+    let replayed = stopped.map_err(MigrateError::no_flurm_state)?.replay(&[]).await;
+    Ok(replayed.map_err(MigrateError::no_flurm_state)?.cluster)
 }

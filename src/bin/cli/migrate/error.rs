@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use flurm_base::BoxError;
 use flurm_migrate::import::ImportError;
 
 use crate::conf_files::InvalidConf;
@@ -44,7 +45,7 @@ pub(crate) enum MigrateError {
     #[error("the cluster has a quorum and is serving; leave out --from-stopped")]
     StillServing,
     #[error("could not get FLURM's state: {0}")]
-    NoFlurmState(String),
+    NoFlurmState(#[source] BoxError),
     #[error("{path}: {source}")]
     File { path: PathBuf, source: io::Error },
     #[error("{path} is not the output of `flurm migrate verify --record`: {source}")]
@@ -54,11 +55,11 @@ pub(crate) enum MigrateError {
     #[error("{program} failed: {cause}")]
     Client { program: String, cause: String },
     /// Reported by the copy of the accounting records.
-    #[error("{0}")]
-    Accounting(String),
+    #[error(transparent)]
+    Accounting(BoxError),
     /// Reported by the stopped controller.
-    #[error("{0}")]
-    Import(String),
+    #[error(transparent)]
+    Import(BoxError),
     /// A lookup failed during the conversion.
     #[error("{0}")]
     Lookup(String),
@@ -68,4 +69,14 @@ pub(crate) enum MigrateError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Daemon(#[from] DaemonError),
+}
+
+impl MigrateError {
+    pub(crate) fn import(error: impl Into<BoxError>) -> Self {
+        Self::Import(error.into())
+    }
+
+    pub(crate) fn no_flurm_state(error: impl Into<BoxError>) -> Self {
+        Self::NoFlurmState(error.into())
+    }
 }

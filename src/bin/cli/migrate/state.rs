@@ -106,7 +106,7 @@ pub(super) fn convert(
 ) -> Result<Converted, MigrateError> {
     let config = runtime
         .block_on(recovery::initial_config(Tokio::new(), path, &startup::own()))
-        .map_err(MigrateError::Import)?;
+        .map_err(MigrateError::import)?;
     let location = &conf.paths.state_save_location;
     let (users, failure) = Default::default();
     let directory = Directory { path: location.into(), runtime, users, failure };
@@ -159,9 +159,9 @@ pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, Migrate
         let host = options.host.as_deref();
         let stopped = Stopped::open(Tokio::new(), path, &startup::own(), host)
             .await
-            .map_err(MigrateError::Import)?;
-        stopped.check_importable().await.map_err(MigrateError::Import)?;
-        let digest = stopped.slurm_digest().await.map_err(MigrateError::Import)?;
+            .map_err(MigrateError::import)?;
+        stopped.check_importable().await.map_err(MigrateError::import)?;
+        let digest = stopped.slurm_digest().await.map_err(MigrateError::import)?;
         Ok::<_, MigrateError>((stopped, digest))
     })?;
     let digest = digest.ok_or_else(|| MigrateError::NoState(location.clone()))?;
@@ -171,7 +171,7 @@ pub(super) fn import(path: &Path, options: &Options) -> Result<ExitCode, Migrate
         return Err(MigrateError::Losses);
     }
     slurmctld::check_stopped(&conf)?;
-    runtime.block_on(stopped.import(&converted.cluster, &digest)).map_err(MigrateError::Import)?;
+    runtime.block_on(stopped.import(&converted.cluster, &digest)).map_err(MigrateError::import)?;
     println!(
         "Imported into {}. Slurm's files are unchanged.\n\
          Start flurmctld on {}, then on the other controllers. Do not start slurmctld again.",

@@ -96,8 +96,8 @@ fn compare(path: &Path, conf: &Conf, recording: &Recording) -> Result<usize, Mig
     for view in View::OF_CONTROLLER.into_iter().chain(View::OF_STORAGE) {
         let Some(before) = recording.views.get(view.name()) else { continue };
         let after = list(path, view, window)?;
-        let mut interval = Interval::default();
-        interval.usage_left = usage_left(conf, SystemClock.wall().secs() - window.until);
+        let usage_left = usage_left(conf, SystemClock.wall().secs() - window.until);
+        let mut interval = Interval { usage_left, ..Interval::default() };
         if view == View::JOBS && has_storage(conf) {
             interval.ended = list(path, View::ENDED, window)?;
         }

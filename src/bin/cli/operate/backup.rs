@@ -36,7 +36,7 @@ pub(in crate::cli) fn run(conf: &Path, options: &Options) -> Result<ExitCode, Op
             .find_ready()
             .await
             .map(|_| client.cluster_name().to_owned())
-            .map_err(OperateError::Request)
+            .map_err(OperateError::request)
     })?;
     let name = file_name(&cluster, SystemClock.wall());
     let status = write(conf, &dir.join(&name))?;
@@ -85,7 +85,7 @@ fn write(conf: &Path, path: &Path) -> Result<ExitCode, OperateError> {
         let fs = client.env().fs();
         let file = fs.open(&draft, OpenMode::CreateNew).await.map_err(failed)?;
         let written = async {
-            let header = backup::download(client, &file).await.map_err(OperateError::Request)?;
+            let header = backup::download(client, &file).await.map_err(OperateError::request)?;
             fs.rename(&draft, &path).await.map_err(failed)?;
             fs.sync_dir(path.parent().unwrap_or(&path)).await.map_err(failed)?;
             Ok((header, file.len().await.map_err(failed)?))

@@ -72,7 +72,7 @@ impl Command {
 async fn print_json(client: &Client<Tokio>, request: &Request) -> Result<(), OperateError> {
     say(&format!(
         "{:#}\n",
-        client.ask::<serde_json::Value>(request, WAIT).await.map_err(OperateError::Request)?
+        client.ask::<serde_json::Value>(request, WAIT).await.map_err(OperateError::request)?
     ));
     Ok(())
 }
@@ -89,7 +89,7 @@ async fn other_files(client: &Client<Tokio>, reference: Reference, wait: Span) -
 
 async fn apply(client: &Client<Tokio>) -> Result<(), OperateError> {
     let applied = client.ask_ready::<()>(&Request::ConfApply, APPLY_WAIT).await;
-    applied.map_err(OperateError::Request)?;
+    applied.map_err(OperateError::request)?;
     for warning in other_files(client, Reference::LeaderFiles, drift::ROUND_MAX).await {
         eprintln!("flurm: warning: {warning}");
     }
@@ -98,7 +98,7 @@ async fn apply(client: &Client<Tokio>) -> Result<(), OperateError> {
 
 async fn diff(client: &Client<Tokio>, json: bool) -> Result<(), OperateError> {
     let mut reply: serde_json::Value =
-        client.ask(&Request::ConfDiff, WAIT).await.map_err(OperateError::Request)?;
+        client.ask(&Request::ConfDiff, WAIT).await.map_err(OperateError::request)?;
     let preview: Preview = serde_json::from_value(reply.clone())?;
     let reference = if preview.is_empty() { Reference::InForce } else { Reference::LeaderFiles };
     let warnings = other_files(client, reference, NODES_WAIT).await;
@@ -146,7 +146,7 @@ fn preview_text(preview: &Preview) -> String {
 
 async fn history(client: &Client<Tokio>) -> Result<(), OperateError> {
     let entries: Vec<HistoryEntry> =
-        client.ask(&Request::ConfHistory, WAIT).await.map_err(OperateError::Request)?;
+        client.ask(&Request::ConfHistory, WAIT).await.map_err(OperateError::request)?;
     let row = |entry: &HistoryEntry| {
         let summary = if entry.summary.is_empty() { "-" } else { &entry.summary };
         let same = entry.same_as.map(|number| format!(" (same as {number})")).unwrap_or_default();
@@ -168,7 +168,7 @@ async fn rollback(
     yes: bool,
 ) -> Result<(), OperateError> {
     let mut done: Rollback =
-        client.ask(&Request::ConfRollback(number), WAIT).await.map_err(OperateError::Request)?;
+        client.ask(&Request::ConfRollback(number), WAIT).await.map_err(OperateError::request)?;
     say(&preview_text(&done.preview));
     done.warnings.iter().for_each(|warning| say(&format!("Warning: {warning}.\n")));
     if done.applied_as.is_none() {
@@ -179,7 +179,7 @@ async fn rollback(
             Request::ConfRollbackConfirmed { number: done.number, replaces: done.replaces };
         let listed = std::mem::replace(
             &mut done,
-            client.ask(&request, WAIT).await.map_err(OperateError::Request)?,
+            client.ask(&request, WAIT).await.map_err(OperateError::request)?,
         )
         .preview;
         if listed != done.preview {

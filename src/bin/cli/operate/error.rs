@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use flurm_base::BoxError;
+
 use crate::conf_files::InvalidConf;
 use crate::daemon::error::DaemonError;
 
@@ -28,18 +30,7 @@ pub(crate) enum OperateError {
     #[error("nothing was changed; pass --yes to go on")]
     Unconfirmed,
     #[error("the upgrade stopped: {0}")]
-    UpgradeStopped(String),
-    #[error(
-        "no daemon was reloaded, because the upgrade would change these policies; edit the files \
-         on all hosts, or accept each change:\n{}",
-        .0.join("\n")
-    )]
-    UpgradeUndecided(Vec<String>),
-    #[error(
-        "no daemon was reloaded, because this release refuses these settings; remove or correct \
-         them on all hosts:\n{0}"
-    )]
-    UpgradeRefusesConf(#[source] InvalidConf),
+    UpgradeStopped(#[source] BoxError),
     #[error(
         "the cluster has a quorum and is serving; stop all controllers first, or, to repair one \
          controller, stop it and run `flurm rejoin`"
@@ -51,13 +42,13 @@ pub(crate) enum OperateError {
     )]
     NoQuorumToJoin,
     /// Reported by the stopped controller.
-    #[error("{0}")]
-    Recovery(String),
+    #[error(transparent)]
+    Recovery(BoxError),
     #[error(transparent)]
     SetAside(#[from] flurm_host::controller::recovery::SetAsideError),
     /// A request was invalid or refused, or reached no controller.
-    #[error("{0}")]
-    Request(String),
+    #[error(transparent)]
+    Request(BoxError),
     #[error(transparent)]
     InvalidConf(#[from] InvalidConf),
     #[error(transparent)]
@@ -66,4 +57,14 @@ pub(crate) enum OperateError {
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl OperateError {
+    pub(crate) fn request(error: impl Into<BoxError>) -> Self {
+        Self::Request(error.into())
+    }
+
+    pub(crate) fn recovery(error: impl Into<BoxError>) -> Self {
+        Self::Recovery(error.into())
+    }
 }

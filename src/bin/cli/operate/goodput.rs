@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum, value_parser};
 use flurm_base::Time;
 use flurm_ctld::NodeAction;
-use flurm_ctld::goodput::{Hours, Query, ROWS_MAX, Report, Row, Suspect};
 use flurm_host::admin::Request;
+use flurm_query::goodput::{Hours, Query, ROWS_MAX, Report, Row, Suspect};
 
 use super::error::OperateError;
 use super::{say, table, time_text, with_client};
@@ -54,7 +54,7 @@ impl Options {
         let query = Query::new(self.period.clone(), checkpoint_s, self.limit as usize);
         with_client(conf, async |client| {
             let report = client.ask_ready(&Request::Goodput(query), WAIT).await;
-            let report: Report = report.map_err(OperateError::Request)?;
+            let report: Report = report.map_err(OperateError::request)?;
             say(&if self.json {
                 serde_json::to_string(&report)? + "\n"
             } else {
@@ -65,7 +65,7 @@ impl Options {
                 let reason = format!("{REASON_PREFIX} {failures} failures, {expected:.1} expected");
                 let action = NodeAction::Drain { reason, prefix: Some(REASON_PREFIX.to_owned()) };
                 let request = Request::ChangeNodes { nodes: node.clone(), action };
-                client.ask_ready::<()>(&request, WAIT).await.map_err(OperateError::Request)?;
+                client.ask_ready::<()>(&request, WAIT).await.map_err(OperateError::request)?;
                 eprintln!("flurm: drained {}", escaped(node));
             }
             Ok(ExitCode::SUCCESS)

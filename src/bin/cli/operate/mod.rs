@@ -9,7 +9,6 @@ pub(super) mod recover;
 pub(super) mod rejoin;
 pub(super) mod status;
 pub(super) mod upgrade;
-mod upgrade_policy;
 
 use std::io::{self, Write as _};
 use std::path::Path;
@@ -28,7 +27,7 @@ pub(super) fn with_client<T>(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         let client = Client::new(Tokio::new(), conf, super::explain::caller()).await;
-        let client = client.map_err(OperateError::Request)?;
+        let client = client.map_err(OperateError::request)?;
         if let Some(error) = client.conf_error() {
             eprintln!("flurm: warning: slurm.conf is invalid; see `flurm conf check`: {error}");
         }

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use flurm_ctld::{Inventory, NodeAction, NodeSummary, PartitionDemand};
+use flurm_ctld::NodeAction;
 use flurm_host::admin::Request;
+use flurm_query::{Inventory, NodeSummary, PartitionDemand};
 
 use super::error::OperateError;
 use super::{say, table, with_client};
@@ -76,10 +77,10 @@ impl Command {
             Self::Fence(nodes) => (nodes, NodeAction::Fence),
             Self::Delete { nodes, only_reason: prefix } => (nodes, NodeAction::Delete { prefix }),
         };
-        action.validate().map_err(OperateError::Request)?;
+        action.validate().map_err(OperateError::request)?;
         let request = Request::ChangeNodes { nodes: nodes.names.join(","), action };
         with_client(conf, async |client| {
-            client.ask_ready::<()>(&request, WAIT).await.map_err(OperateError::Request)
+            client.ask_ready::<()>(&request, WAIT).await.map_err(OperateError::request)
         })?;
         Ok(ExitCode::SUCCESS)
     }
@@ -87,7 +88,7 @@ impl Command {
 
 fn list(conf: &Path, json: bool) -> Result<ExitCode, OperateError> {
     let all: Inventory = with_client(conf, async |client| {
-        client.ask_ready(&Request::Nodes, WAIT).await.map_err(OperateError::Request)
+        client.ask_ready(&Request::Nodes, WAIT).await.map_err(OperateError::request)
     })?;
     if json {
         say(&(serde_json::to_string(&all)? + "\n"));

@@ -40,7 +40,7 @@ pub(in crate::cli) fn recover(
 ) -> Result<ExitCode, OperateError> {
     with_client(conf, async |client| {
         let (stopped, others) = open(client, conf, options).await?;
-        let replayed = stopped.replay(skipped).await.map_err(OperateError::Recovery)?;
+        let replayed = stopped.replay(skipped).await.map_err(OperateError::recovery)?;
         let (name, index) = (stopped.name(), replayed.last_index);
         println!("{name} has the log up to index {index}.");
         if replayed.uncommitted > 0 {
@@ -68,7 +68,7 @@ pub(in crate::cli) fn recover(
             &stopped
                 .recover(replayed.cluster, job_id_next)
                 .await
-                .map_err(OperateError::Recovery)?,
+                .map_err(OperateError::recovery)?,
         ))
     })
 }
@@ -86,7 +86,7 @@ pub(in crate::cli) fn restore(
         let file = file.map_err(|error| failed(error.into()))?;
         let (stopped, _) = open(client, conf, options).await?;
         let (header, cluster) =
-            stopped.read_backup(&file).await.map_err(OperateError::Recovery).map_err(failed)?;
+            stopped.read_backup(&file).await.map_err(OperateError::recovery).map_err(failed)?;
         let accounting = if header.accounting_schema.is_some() { "with" } else { "without" };
         println!("The backup was taken at {}, {accounting} accounting.", time_text(header.taken));
         // An empty data directory loses nothing.
@@ -97,7 +97,7 @@ pub(in crate::cli) fn restore(
             &stopped
                 .restore(&file, (header, cluster), job_id_next)
                 .await
-                .map_err(OperateError::Recovery)?,
+                .map_err(OperateError::recovery)?,
         ))
     })
 }
@@ -115,7 +115,7 @@ async fn open(
     let slurm_conf = conf_files::slurm_conf(conf).map_err(InvalidConf::from)?;
     drop_privileges(&slurm_conf.slurm_user).await?;
     let stopped = Stopped::open(Tokio::new(), conf, &startup::own(), options.host.as_deref()).await;
-    Ok((stopped.map_err(OperateError::Recovery)?, health))
+    Ok((stopped.map_err(OperateError::recovery)?, health))
 }
 
 /// Says what may be lost and asks whether to go on. Returns the next job ID.

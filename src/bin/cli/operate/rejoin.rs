@@ -21,7 +21,7 @@ pub(in crate::cli) fn run(conf: &Path, host: Option<&str>) -> Result<ExitCode, O
         }
         drop_privileges(&slurm_conf.slurm_user).await?;
         let stopped = Stopped::open(Tokio::new(), conf, &startup::own(), host).await;
-        let stopped = stopped.map_err(OperateError::Recovery)?;
+        let stopped = stopped.map_err(OperateError::recovery)?;
         let former = stopped.set_aside().await?;
         println!(
             "The former state of {} is in {}.\nStart flurmctld; it copies the state from the leader.",

@@ -6,13 +6,12 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use flurm_base::Span;
-use flurm_ctld::upgrade::DECISIONS;
 use flurm_host::admin::Client;
 use flurm_host::admin::upgrade::{self, Daemon, Rollout, Versions};
 use flurm_rt_tokio::Tokio;
 
 use super::error::OperateError;
-use super::{table, upgrade_policy, with_client};
+use super::{table, with_client};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Command {
@@ -26,7 +25,6 @@ pub(in crate::cli) enum Command {
     ///
     /// Reloads flurmdbd, the followers, the leader and the nodes, in that order. Jobs
     /// and connections carry on. Stops at the first daemon that is not healthy.
-    /// From 0.2.0, it first stops at changes of policy, and names the lines to write.
     /// Until `finalize`, install the previous binaries and run it again to roll back.
     #[command(verbatim_doc_comment)]
     Apply {
@@ -36,8 +34,8 @@ pub(in crate::cli) enum Command {
         /// Seconds that a daemon may take to be healthy again.
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u32).range(1..))]
         timeout: u32,
-        /// Accept the new behaviour of these policies.
-        #[arg(long, value_name = "CHANGE", value_delimiter = ',', value_parser = DECISIONS)]
+        /// Has no effect; `apply` of 0.4.0 needs it for a cluster of 0.2.0.
+        #[arg(long, value_name = "CHANGE", value_delimiter = ',')]
         accept: Vec<String>,
     },
     /// Raise the cluster version to that of the running binaries. This cannot be undone.
@@ -46,20 +44,26 @@ pub(in crate::cli) enum Command {
 
 impl Command {
     pub(in crate::cli) fn run(self, conf: &Path) -> Result<ExitCode, OperateError> {
+        if matches!(self, Self::Apply { .. })
+            && let errors = crate::cli::conf_check::errors(conf)
+            && !errors.is_empty()
+        {
+            let text = "no daemon was reloaded, because this release refuses these lines";
+            return Err(OperateError::UpgradeStopped(
+                format!("{text}:\n{}", errors.trim_end()).into(),
+            ));
+        }
         with_client(conf, async |client| match self {
-            Self::Status { json } => status(client, conf, json).await,
-            Self::Apply { batch, timeout, accept } => {
-                upgrade_policy::check(client, conf, &accept).await?;
-                apply(client, conf, batch, timeout).await
-            }
-            Self::Finalize => finalize(client, conf).await,
+            Self::Status { json } => status(client, json).await,
+            Self::Apply { batch, timeout, accept: _ } => apply(client, batch, timeout).await,
+            Self::Finalize => finalize(client).await,
         })?;
         Ok(ExitCode::SUCCESS)
     }
 }
 
-async fn status(client: &Client<Tokio>, conf: &Path, json: bool) -> Result<(), OperateError> {
-    let versions = upgrade::versions(client).await.map_err(OperateError::Request)?;
+async fn status(client: &Client<Tokio>, json: bool) -> Result<(), OperateError> {
+    let versions = upgrade::versions(client).await.map_err(OperateError::request)?;
     if json {
         println!("{:#}", serde_json::to_value(&versions)?);
         return Ok(());
@@ -78,7 +82,6 @@ async fn status(client: &Client<Tokio>, conf: &Path, json: bool) -> Result<(), O
     println!("Cluster version: {}\n", versions.cluster_version);
     println!("{}", table(["NAME", "DAEMON", "VERSION", "CLUSTER VERSIONS"], &rows));
     println!("{}", next_step(&versions));
-    upgrade_policy::print_notes(&versions, conf);
     Ok(())
 }
 
@@ -96,32 +99,25 @@ fn next_step(versions: &Versions) -> String {
     }
 }
 
-async fn apply(
-    client: &Client<Tokio>,
-    conf: &Path,
-    batch: u16,
-    timeout: u32,
-) -> Result<(), OperateError> {
+async fn apply(client: &Client<Tokio>, batch: u16, timeout: u32) -> Result<(), OperateError> {
     // A closed pipe must not end the rollout halfway.
     let progress = |line: String| drop(writeln!(std::io::stdout(), "{line}"));
     let wait = Span::secs(timeout.into());
     let done = Rollout { client, batch: batch.into(), wait, progress: &progress }.run().await;
-    done.map_err(OperateError::UpgradeStopped)?;
-    let versions = upgrade::versions(client).await.map_err(OperateError::Request)?;
+    done.map_err(|error| OperateError::UpgradeStopped(error.into()))?;
+    let versions = upgrade::versions(client).await.map_err(OperateError::request)?;
     progress(next_step(&versions));
-    upgrade_policy::print_notes(&versions, conf);
     Ok(())
 }
 
-async fn finalize(client: &Client<Tokio>, conf: &Path) -> Result<(), OperateError> {
-    let versions = upgrade::versions(client).await.map_err(OperateError::Request)?;
-    match upgrade::finalize(client, &versions).await.map_err(OperateError::Request)? {
+async fn finalize(client: &Client<Tokio>) -> Result<(), OperateError> {
+    let versions = upgrade::versions(client).await.map_err(OperateError::request)?;
+    match upgrade::finalize(client, &versions).await.map_err(OperateError::request)? {
         same if same == versions.cluster_version => {
             println!("The cluster version is already {same}.")
         }
         raised => {
             println!("The cluster version is now {raised}.");
-            upgrade_policy::print_notes(&versions, conf);
         }
     }
     Ok(())

@@ -55,8 +55,8 @@ pub(crate) enum WhatifError {
     #[error("{0}")]
     Binary(&'static str),
     /// Reported by the reader of the Raft log.
-    #[error("{0}")]
-    Log(String),
+    #[error(transparent)]
+    Log(flurm_raft::ArchiveError),
     /// Reported by the replay.
     #[error("{0}")]
     Replay(String),

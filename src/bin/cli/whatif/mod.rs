@@ -21,7 +21,7 @@ mod workload;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
-use flurm_base::{Span, Time};
+use flurm_base::{BoxError, Span, Time};
 use flurm_sched::SwfTrace;
 
 use self::error::WhatifError;
@@ -80,10 +80,10 @@ fn day(text: &str) -> Result<Time, &'static str> {
 ///
 /// # Errors
 /// The record or a configuration is unreadable or invalid.
-pub fn run(record: &Path, confs: &[PathBuf]) -> Result<String, String> {
+pub fn run(record: &Path, confs: &[PathBuf]) -> Result<String, BoxError> {
     let options =
         Options { record: record.to_owned(), confs: confs.to_vec(), ..Options::default() };
-    options.run().map_err(|error| error.to_string())
+    Ok(options.run()?)
 }
 
 impl Options {

@@ -50,7 +50,7 @@ pub(super) fn read(
 ) -> Result<Workload, WhatifError> {
     let header = Header::of(&[&EXPORT_COLUMNS[..], &ALLOCATION_COLUMNS].concat());
     let (mut reader, mut result) = (Reader::new(selection), Ok(()));
-    flurm_rt_tokio::read_database_with(location, tls, &flurm_dbd::SCHEMA, |tx| {
+    flurm_rt_tokio::read_database(location, tls, &flurm_dbd::SCHEMA, |tx| {
         export_allocations(tx, |cells, more| {
             if result.is_ok() {
                 let row = header.row_of(cells.into_iter().chain(more).collect());

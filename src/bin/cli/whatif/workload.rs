@@ -253,12 +253,14 @@ impl Workload {
         let Some(met) = conditions.iter().map(|(met, _)| record.submitted.max(*met)).max() else {
             return;
         };
-        let mut prerequisites = Prerequisites::default();
-        // A requeue renews the submit time.
-        prerequisites.submitted = before
-            .map_or(record.submitted, |other| self.records[other].submitted.min(record.submitted));
-        prerequisites.lag = job.arrived.since(met);
-        prerequisites.milestones = conditions.into_iter().flat_map(|(_, all)| all).collect();
+        let prerequisites = Prerequisites {
+            // A requeue renews the submit time.
+            submitted: before.map_or(record.submitted, |other| {
+                self.records[other].submitted.min(record.submitted)
+            }),
+            lag: job.arrived.since(met),
+            milestones: conditions.into_iter().flat_map(|(_, all)| all).collect(),
+        };
         self.dependent += usize::from(is_dependent);
         self.jobs[at].arrived = job.arrived.max(met);
         self.prerequisites.insert(at, prerequisites);

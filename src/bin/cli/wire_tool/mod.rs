@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Arg, Args, Parser, Subcommand};
+use flurm_base::BoxError;
 
 /// Why `flurm wire` cannot read or save messages.
 #[derive(Debug, thiserror::Error)]
@@ -27,10 +28,8 @@ pub(crate) enum WireError {
     UnknownRelease { name: String, names: String },
 }
 
-flurm_base::into_string!(WireError);
-
 /// An exit status, or an error message for the user.
-type Outcome = Result<ExitCode, String>;
+type Outcome = Result<ExitCode, BoxError>;
 
 /// Synopsis of `flurm wire`.
 pub const HELP: &str = "Usage: flurm wire decode [OPTIONS] [FILE]...
@@ -160,7 +159,7 @@ impl Wire {
 pub fn run(args: impl IntoIterator<Item = String>) -> Outcome {
     match super::parse::<Wire>("flurm wire", args) {
         Ok(wire) => wire.execute(),
-        Err(error) if error.use_stderr() => Err(error.to_string()),
+        Err(error) if error.use_stderr() => Err(error.into()),
         Err(help) => {
             print!("{help}");
             Ok(ExitCode::SUCCESS)

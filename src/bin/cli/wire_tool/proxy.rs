@@ -25,14 +25,14 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Accepts and forwards connections until the process is killed.
 pub(super) fn run(options: &Options) -> super::Outcome {
     let (Some(here), Some(there)) = (options.listen.as_deref(), options.to.as_deref()) else {
-        return Err("proxy needs --listen and --to".to_owned());
+        return Err("proxy needs --listen and --to".into());
     };
     let recorder = Arc::new(Recorder::new(options)?);
     let resolved = there.to_socket_addrs().map_err(|error| format!("'{there}': {error}"))?;
     let server = resolved.into_iter().next().ok_or_else(|| format!("'{there}' has no address"))?;
     let listener = TcpListener::bind(here);
     let listener = listener.map_err(|error| format!("could not listen on {here}: {error}"))?;
-    let bound = listener.local_addr().map_err(|error| error.to_string())?;
+    let bound = listener.local_addr()?;
     eprintln!("flurm: listening on {bound}, forwarding to {server}");
     let open = Arc::new(AtomicUsize::new(0));
     loop {

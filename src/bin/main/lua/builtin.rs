@@ -9,25 +9,24 @@ pub(super) fn run(
     code: &str,
     memory_max: usize,
     callback: &mut LuaCallback<'_>,
-) -> Result<(), String> {
+) -> mlua::Result<()> {
     let lua = Lua::new();
-    lua.set_memory_limit(memory_max).map_err(message)?;
-    let ran = lua.scope(|scope| {
+    lua.set_memory_limit(memory_max)?;
+    lua.scope(|scope| {
         let native = scope.create_function_mut(|lua, arguments: MultiValue| {
             let mut entries_left = LuaData::ENTRIES_MAX;
             let arguments = arguments.iter().map(|value| read(value, 0, &mut entries_left));
             match callback(&arguments.collect::<Vec<_>>()) {
                 Ok(data) => Ok((true, value(lua, &data)?)),
-                Err(text) => Ok((false, Value::String(lua.create_string(text)?))),
+                Err(error) => Ok((false, Value::String(lua.create_string(error.to_string())?))),
             }
         })?;
         lua.load(code).set_name("=flurmlua").call::<()>(native)
-    });
-    ran.map_err(message)
+    })
 }
 
 /// Returns Lua's own message, without the traceback that mlua adds.
-fn message(error: mlua::Error) -> String {
+pub(super) fn message(error: mlua::Error) -> String {
     match error {
         mlua::Error::RuntimeError(text) => {
             text.split("\nstack traceback:").next().unwrap_or_default().to_owned()

@@ -11,10 +11,10 @@ use super::error::CallError;
 use super::values::{record, sequence, text};
 use super::{Engine, slurm};
 
-/// Calls `function` with the `words` before `--` and a table of the `NAME=VALUE` words after it.
+/// Calls `function` with the `words` before the last `--` and a table of the `NAME=VALUE` words after it.
 /// Its first result sets the exit status and its second goes to stdout. Logs go to stderr.
 pub(crate) fn call(file: &str, function: &str, words: &[String]) -> ExitCode {
-    let at = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let at = words.iter().rposition(|word| word == "--").unwrap_or(words.len());
     let named = words[at..].iter().filter_map(|word| word.split_once('='));
     let named = record(named.map(|(name, value)| (name, text(value))));
     let arguments = sequence(1, words[..at].iter().map(|word| text(word)).chain([named]));

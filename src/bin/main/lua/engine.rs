@@ -7,7 +7,7 @@ use std::ffi::{CStr, OsStr};
 use std::fmt;
 use std::os::unix::ffi::OsStrExt;
 
-use flurm_rt_tokio::{LuaCallback, LuaData, SystemLua};
+use flurm_rt_tokio::{LuaCallback, LuaData, LuaError, SystemLua};
 
 use super::builtin;
 
@@ -17,9 +17,9 @@ pub(crate) enum EngineError {
     Read(String, std::io::Error),
     #[error("{0}")]
     Lua(String),
+    #[error(transparent)]
+    System(#[from] LuaError),
 }
-
-flurm_base::into_string!(EngineError);
 
 /// Memory limit of a script, in bytes.
 const MEMORY_MAX: usize = 256 << 20;
@@ -113,18 +113,18 @@ impl Engine {
     /// The message of an error that the code does not catch.
     pub(super) fn run(self, code: &str, native: &mut LuaCallback<'_>) -> Result<(), EngineError> {
         if let Some((library, _)) = &self.library {
-            library.export_symbols().map_err(EngineError::Lua)?;
+            library.export_symbols()?;
         }
         let code = [include_str!("versions.lua"), include_str!("slurm.lua"), code].concat();
         self.execute(&code, native)
     }
 
     fn execute(&self, code: &str, native: &mut LuaCallback<'_>) -> Result<(), EngineError> {
-        let result = match &self.library {
-            Some((library, _)) => library.run(code, MEMORY_MAX, native),
-            None => builtin::run(code, MEMORY_MAX, native),
-        };
-        result.map_err(EngineError::Lua)
+        match &self.library {
+            Some((library, _)) => Ok(library.run(code, MEMORY_MAX, native)?),
+            None => builtin::run(code, MEMORY_MAX, native)
+                .map_err(|error| EngineError::Lua(builtin::message(error))),
+        }
     }
 }
 

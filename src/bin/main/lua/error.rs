@@ -50,8 +50,8 @@ pub(crate) enum CallError {
     #[error("invalid arguments for {0}")]
     InvalidArguments(String),
     /// A message of the controller cannot be decoded.
-    #[error("{0}")]
-    Undecodable(String),
+    #[error(transparent)]
+    Undecodable(flurm_base::codec::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -59,5 +59,3 @@ pub(crate) enum CallError {
     #[error(transparent)]
     Document(#[from] DocumentError),
 }
-
-flurm_base::into_string!(CallError);

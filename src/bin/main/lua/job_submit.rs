@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use flurm_base::BoxError;
 use flurm_ctld::{Fields, FromScript, ScriptEvent, ScriptLevel, ScriptResult, ScriptTable};
 use flurm_rt_tokio::LuaData;
 use flurm_wire::Errno;
@@ -25,12 +26,12 @@ pub(crate) fn serve(file: &str) -> Result<(), CallError> {
     let Some(call) = pipes.next_call()? else { return Ok(()) };
     let (modified, desc) = (modified(file), Description::new(call));
     let mut server = Server { file, modified, pipes, desc, jobs: BTreeMap::new() };
-    let ran = Engine::for_script(file).map_err(String::from).and_then(|engine| {
+    let ran = Engine::for_script(file).map_err(BoxError::from).and_then(|engine| {
         server.pipes.log(ScriptLevel::Info, format!("loading {file} in {engine}"))?;
         Ok(engine
             .run(include_str!("job_submit.lua"), &mut |request| Ok(server.perform(request)?))?)
     });
-    ran.or_else(|error| server.pipes.send(&ScriptEvent::LoadFailed(error)))
+    ran.or_else(|error| server.pipes.send(&ScriptEvent::LoadFailed(error.to_string())))
 }
 
 fn modified(file: &str) -> Option<SystemTime> {

@@ -32,7 +32,7 @@ pub(crate) fn serve() -> Result<(), CallError> {
         server.script.text = code;
         engine.run(include_str!("site_factor.lua"), &mut |request| Ok(server.perform(request)?))
     });
-    ran.or_else(|error| server.send(&FactorEvent::Stopped(error.into())))
+    ran.or_else(|error| server.send(&FactorEvent::Stopped(error.to_string())))
 }
 
 struct Server {
@@ -56,7 +56,11 @@ impl Server {
                 ]));
             }
             ("next", []) => return self.next(),
-            ("returned", [value]) => self.send(&FactorEvent::Returned(factor(value)))?,
+            ("returned", [value]) => {
+                self.send(&FactorEvent::Returned(
+                    factor(value).map_err(|error| error.to_string()),
+                ))?;
+            }
             ("failed", [cause]) => {
                 self.send(&FactorEvent::Returned(Err(as_text(cause).unwrap_or_default())))?;
             }
@@ -99,8 +103,15 @@ fn seconds(time: Time) -> LuaData {
     LuaData::Number(time.secs() as f64)
 }
 
+/// A result of the script that is no factor.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "slurm_site_factor returned {0}; expected nil or an integer from -{FACTOR_MAX} to {FACTOR_MAX}"
+)]
+struct InvalidFactor(&'static str);
+
 /// Validates the script's result.
-fn factor(value: &LuaData) -> Result<Option<i32>, String> {
+fn factor(value: &LuaData) -> Result<Option<i32>, InvalidFactor> {
     let found = match value {
         LuaData::Nil => return Ok(None),
         LuaData::Number(number) if number.abs() > FACTOR_MAX => "a number that is too large",
@@ -108,8 +119,5 @@ fn factor(value: &LuaData) -> Result<Option<i32>, String> {
         LuaData::Number(_) => "a number that is not whole",
         other => kind(other),
     };
-    Err(format!(
-        "slurm_site_factor returned {found}; expected nil or an integer from -{FACTOR_MAX} to \
-         {FACTOR_MAX}"
-    ))
+    Err(InvalidFactor(found))
 }

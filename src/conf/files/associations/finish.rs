@@ -101,7 +101,7 @@ impl Reader {
                     allowed.push(unsigned(change).to_owned());
                 }
             }
-            if !one.qos_changes.is_empty() {
+            if !one.qos_changes.is_empty() || one.parent.is_empty() {
                 one.allows_no_qos = allowed.is_empty();
                 one.qos.clone_from(&allowed);
             }

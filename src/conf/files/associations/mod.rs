@@ -13,6 +13,7 @@ mod tests;
 mod types;
 mod values;
 
+pub use self::values::is_allocated_tres;
 pub use limits::{Limits, Tres};
 pub use types::{
     Account, AdminLevel, Association, Associations, Qos, ROOT, Resource, Rights, USE_PARENT, User,
@@ -44,7 +45,7 @@ pub fn parse(load: Loader<'_>, path: &str) -> Result<Parsed, Vec<Diagnostic>> {
     let mut report = Report::default();
     let whole = Place { file: path.to_owned(), ..Place::default() };
     let text = load(path).unwrap_or_else(|error| {
-        report.error(&whole, None, error);
+        report.error(&whole, None, error.to_string());
         String::new()
     });
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");

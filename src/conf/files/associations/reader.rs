@@ -256,9 +256,11 @@ impl Reader {
             match qos_flags::ALL.iter().find(|flag| flag.starts_with(&word)) {
                 Some(flag) => flags.push((*flag).to_owned()),
                 None if matches!(word.as_str(), "none" | "partqos") => {}
-                None => {
-                    self.report.warning(place, "Flags", format!("unknown flag {word} is ignored"))
-                }
+                None => self.report.error(
+                    place,
+                    Some("Flags"),
+                    format!("unknown flag {word}; remove it"),
+                ),
             }
         }
         flags

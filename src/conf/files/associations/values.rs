@@ -109,15 +109,25 @@ fn tres(value: &str) -> Result<Tres, OptionError> {
     Ok(all)
 }
 
+/// Whether jobs are allocated this TRES. A limit on another, such as `energy`, would hold no job.
+pub fn is_allocated_tres(name: &str) -> bool {
+    ["cpu", "mem", "node", "billing"].contains(&name)
+        || name.starts_with("gres/")
+        || name.starts_with("license/")
+}
+
 /// Sets one count. Suffixes are powers of 1024, and a dump has fractions such as `1.50G`.
 fn add(all: &mut Tres, name: &str, count: &str) -> Result<(), OptionError> {
     all.retain(|(known, _)| known != name);
     if count == "-1" {
         return Ok(());
     }
+    if !is_allocated_tres(name) {
+        return Err(Expected(name.into(), "a resource that jobs are allocated; remove this limit"));
+    }
     let bad = || Expected(count.into(), "a count");
     let digits = count.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let in_megabytes = name == "mem" || name.starts_with("bb/");
+    let in_megabytes = name == "mem";
     let power: i32 = match count[digits.len()..].to_ascii_lowercase().as_str() {
         "" if in_megabytes => 2,
         "" => 0,

@@ -4,7 +4,7 @@ mod rules;
 mod updates;
 
 use flurm_base::Time;
-use flurm_model::{Cluster, Command, Config};
+use flurm_model::{Cluster, Config, Operation};
 use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
 
@@ -68,7 +68,7 @@ struct Site {
 impl Site {
     fn new(config: Config) -> Self {
         let mut cluster = crate::test_support::new_cluster();
-        cluster.apply(&Command::Configure { at: NOW, config: Box::new(config) });
+        cluster.apply(&Operation::configure(Box::new(config)).at(NOW));
         Self { cluster, private_data: 0 }
     }
 
@@ -80,6 +80,7 @@ impl Site {
             private_data: self.private_data,
             gather_s: 30,
             has_scheduler_log: true,
+            restrictions: Default::default(),
             ..request_from(uid, message)
         })
     }

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use flurm_access::{Check, Endpoint, Level, Private, Senders};
 use flurm_base::JobId;
 use flurm_conf::Parameters;
-use flurm_model::{Actor, BurstAct, NodeFacts, Placement, Reservation, Start, reservation_flags};
+use flurm_model::{
+    Actor, BurstAct, NodeFacts, Operation, Placement, Reservation, Start, reservation_flags,
+};
 use flurm_wire::Message as M;
 use flurm_wire::{Errno, JobRef, StepId, messages as m, names as n, records as r};
 
@@ -43,7 +45,8 @@ const CASES: &[(&str, u32, &str)] = &[
     ("ocPASR", OMITTED, "JOB_STEP_INFO SHARE_INFO ASSOC_MGR_INFO"),
     ("ocPASR", INVALID_JOB, "JOB_INFO_SINGLE"),
     ("ocPASR", DENIED, "JOB_ALLOCATION_INFO HET_JOB_ALLOC_INFO STEP_LAYOUT"),
-    ("ocPASR", DENIED, "SUSPEND KILL_JOB KILL_JOBS JOB_REQUEUE CANCEL_JOB_STEP"),
+    ("cPASR", DENIED, "SUSPEND"),
+    ("ocPASR", DENIED, "KILL_JOB KILL_JOBS JOB_REQUEUE CANCEL_JOB_STEP"),
     ("ocPASR", INVALID_USER, "UPDATE_JOB UPDATE_JOB_STEP"),
     ("oPASR", OMITTED, "RESERVATION_INFO"),
     ("oPASR", DENIED, "TOP_JOB"),
@@ -89,25 +92,26 @@ fn site() -> Site {
     let burst_buffer = Some("#BB pool=p capacity=1".into());
     site.accept(OWNER, &submit(JobDesc { burst_buffer, ..batch() }));
     let act = Box::new(BurstAct::Begin);
-    site.cluster.apply(&Command::OfBurst { at: NOW, job: JobId(3), act });
+    site.cluster.apply(&Operation::OfBurst { job: JobId(3), act }.at(NOW));
     start(&mut site.cluster, JobId(1));
     let by = Actor { uid: 0, privileged: true };
     let reservation = Box::new(Reservation {
         name: "r".into(),
         start: NOW + flurm_base::Span::secs(3_600),
         end: NOW + flurm_base::Span::secs(7_200),
-        flags: reservation_flags::USER_DELETE | reservation_flags::REVISED,
+        flags: reservation_flags::USER_DELETE,
+        is_revised: true,
         nodes: vec!["n2".into()],
         users: vec![format!("u{OWNER}")],
         ..Reservation::default()
     });
-    site.cluster.apply(&Command::PutReservation { at: NOW, by, create: true, reservation });
+    site.cluster.apply(&Operation::PutReservation { by, create: true, reservation }.at(NOW));
     let Action::Propose(mut command, _) =
         site.decide(SLURM_USER, &M::RequestTriggerSet(triggers()))
     else {
         panic!("the trigger was refused")
     };
-    if let Command::OfTriggers { act, .. } = &mut *command
+    if let Operation::OfTriggers { act, .. } = &mut command.operation
         && let flurm_model::TriggerAct::Set(trigger) = &mut **act
     {
         trigger.uid = OWNER;
@@ -127,7 +131,10 @@ fn start(cluster: &mut Cluster, job: JobId) {
         ..NodeFacts::default()
     });
     let node = || "n1".into();
-    cluster.apply(&Command::NodeRegistered { at: NOW, node: node(), facts, running: Vec::new() });
+    cluster.apply(
+        &Operation::NodeRegistered { node: node(), facts, running: Vec::new(), features: None }
+            .at(NOW),
+    );
     let placements = vec![Placement {
         node: node(),
         cpus: 1,
@@ -140,7 +147,7 @@ fn start(cluster: &mut Cluster, job: JobId) {
     let attempt = cluster.job(job).unwrap().attempt;
     let starts =
         vec![Start { job, attempt, partition: "main".into(), placements, time_limit: None }];
-    let reply = cluster.apply(&Command::Schedule { at: NOW, starts, reasons: Vec::new() }).reply;
+    let reply = cluster.apply(&Operation::schedule(starts, Vec::new()).at(NOW)).reply;
     assert!(cluster.job(job).unwrap().allocation.is_some(), "{reply:?}");
 }
 

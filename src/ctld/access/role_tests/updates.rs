@@ -1,7 +1,7 @@
 //! Updates that are refused like a submission of the same job, and those that leave it pending.
 
 use flurm_base::{JobId, Span};
-use flurm_model::{Actor, Errno, Reservation};
+use flurm_model::{Actor, Errno, Operation, Reservation};
 use flurm_wire::UnixTime;
 
 use super::*;
@@ -93,14 +93,14 @@ fn site() -> Site {
             name: name.into(),
             start,
             end: start + Span::secs(3_600),
-            flags: flurm_model::reservation_flags::REVISED,
+            is_revised: true,
             nodes: vec!["n1".into()],
             users: vec![format!("u{user}")],
             partitions_allowed: vec!["main".into()],
             ..Reservation::default()
         });
         let by = Actor { uid: 0, privileged: true };
-        site.cluster.apply(&Command::PutReservation { at: NOW, by, create: true, reservation });
+        site.cluster.apply(&Operation::PutReservation { by, create: true, reservation }.at(NOW));
     }
     site
 }

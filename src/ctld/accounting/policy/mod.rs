@@ -115,11 +115,7 @@ fn uncounted(limits: &Limits) -> impl Iterator<Item = String> {
         &limits.max_tres_run_mins,
         &limits.max_tres_run_mins_per_account,
     ];
-    let is_counted = |name: &str| {
-        ["cpu", "mem", "node", "billing"].contains(&name)
-            || name.starts_with("gres/")
-            || name.starts_with("license/")
-    };
+    let is_counted = flurm_conf::associations::is_allocated_tres;
     let names = tables.into_iter().flatten().filter(move |(name, _)| !is_counted(name));
     names.map(|(name, _)| format!("limits on the TRES {name} are not enforced"))
 }

@@ -1,9 +1,7 @@
 //! `scontrol create reservation` (`create_resv`).
 
 use flurm_base::{Span, Time};
-use flurm_model::{
-    CLUSTER_VERSION_LIMITS, Cluster, Errno, Reservation, reservation_flags as flags,
-};
+use flurm_model::{Cluster, Errno, Reservation, reservation_flags as flags};
 use flurm_wire::Release;
 use flurm_wire::records::UpdateReservation;
 
@@ -33,7 +31,7 @@ pub(super) fn reservation(
     };
     flag_rules::put(change, &mut wanted)?;
     wanted.flags &= !(flags::SKIP | flags::SPEC_NODES | flags::ALL_NODES | flags::GRES_REQ);
-    put_times(change, cluster, now, &mut wanted)?;
+    put_times(change, now, &mut wanted)?;
     flag_rules::check_recurrence(&wanted, true)?;
     let list = change.node_list.as_deref().filter(|text| !text.is_empty());
     if wanted.has(REPLACING) {
@@ -52,6 +50,10 @@ pub(super) fn reservation(
     if wanted.name.is_empty() {
         wanted.name = fresh_name(&wanted, cluster);
     }
+    // The name is an argument of `ResvProlog` and `ResvEpilog`.
+    let is_unsafe = wanted.name.starts_with('-') || wanted.name.contains(char::is_control);
+    let text = "a reservation's name may not begin with `-` or have a control character";
+    refuse_if(is_unsafe, Errno::ReservationInvalid, text)?;
     refuse_if(cluster.reservation(&wanted.name).is_some(), Errno::ReservationNameDup, "")?;
     lists::check_associations(&wanted, cluster)?;
     Ok(wanted)
@@ -59,7 +61,6 @@ pub(super) fn reservation(
 
 fn put_times(
     change: &UpdateReservation,
-    cluster: &Cluster,
     now: Time,
     wanted: &mut Reservation,
 ) -> Result<(), Refused> {
@@ -71,8 +72,8 @@ fn put_times(
         wanted.floats = Some((wanted.start.since(second), lasts.filter(|lasts| lasts.0 > 0)));
     }
     wanted.end = end.unwrap_or(wanted.start + lasts.unwrap_or(YEAR));
-    if lasts.is_none() && cluster.version() >= CLUSTER_VERSION_LIMITS {
-        wanted.flags |= flags::FIXED_END;
+    if lasts.is_none() {
+        wanted.has_fixed_end = true;
     }
     let first = if wanted.has(flags::FORCE_START) { wanted.end } else { wanted.start };
     refuse_if(first + LATE_MAX < now || wanted.end <= wanted.start, Errno::InvalidTimeValue, "")

@@ -77,7 +77,8 @@ pub(super) fn put(change: &UpdateReservation, wanted: &mut Reservation) -> Resul
         let text = format!("reservation flags {:#x} are not supported", given & !SUPPORTED);
         return Err(Refused::because(Errno::NotSupported.number(), text));
     }
-    wanted.flags |= given | flags::REVISED;
+    wanted.flags |= given;
+    wanted.is_revised = true;
     for flag in CLEARABLE.into_iter().filter(|flag| bits & (flag << 1) != 0) {
         wanted.flags &= !flag;
     }

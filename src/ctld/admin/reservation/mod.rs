@@ -11,7 +11,7 @@ mod update;
 mod view;
 
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Command, Errno, reservation_flags as flags};
+use flurm_model::{Cluster, Errno, Operation, reservation_flags as flags};
 use flurm_wire::records::{ReservationName, UpdateReservation};
 use flurm_wire::{INFINITE, Message, NO_VAL, UnixTime};
 
@@ -47,7 +47,7 @@ pub(crate) fn answer(
         return Err(Errno::UserIdMissing.into());
     };
     let (by, reservation) = (caller.actor(settings), Box::new(wanted));
-    let command = Command::PutReservation { at: now, by, create, reservation };
+    let command = Operation::PutReservation { by, create, reservation }.at(now);
     Ok(Decision::Propose(Box::new(command), kind))
 }
 
@@ -57,7 +57,7 @@ pub(crate) fn delete(rpc: Rpc<'_>, msg: &ReservationName) -> Result<Decision, Re
     let settings = cluster.settings();
     check_user(request, msg.name.as_deref(), cluster)?;
     let name = msg.name.as_deref().unwrap_or("").to_owned();
-    let command = Command::DeleteReservation { at: now, by: caller.actor(settings), name };
+    let command = Operation::DeleteReservation { by: caller.actor(settings), name }.at(now);
     Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
 }
 

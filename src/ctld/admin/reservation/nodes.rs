@@ -1,8 +1,6 @@
 //! A reservation's `PartitionName`, `Nodes` and `NodeCnt`.
 
-use flurm_model::{
-    CLUSTER_VERSION_LIMITS, Cluster, Errno, NodeName, Reservation, reservation_flags as flags,
-};
+use flurm_model::{Cluster, Errno, NodeName, Reservation, reservation_flags as flags};
 use flurm_wire::records::UpdateReservation;
 
 use super::{flag_rules, refuse_if};
@@ -51,10 +49,7 @@ pub(super) fn put_count(
     if count as usize > wanted.nodes.len() {
         default_partition(cluster, wanted)?;
     }
-    match cluster.version() >= CLUSTER_VERSION_LIMITS {
-        true => wanted.flags |= flags::RESIZE,
-        false => wanted.nodes.clear(),
-    }
+    wanted.resizes = true;
     Ok(())
 }
 

@@ -1,9 +1,7 @@
 //! `scontrol update reservation` (`update_resv`).
 
 use flurm_base::{Span, Time};
-use flurm_model::{
-    CLUSTER_VERSION_LIMITS, Cluster, Errno, JobBase, Reservation, reservation_flags as flags,
-};
+use flurm_model::{Cluster, Errno, JobBase, Reservation, reservation_flags as flags};
 use flurm_wire::Errno as WireErrno;
 use flurm_wire::records::UpdateReservation;
 
@@ -43,7 +41,7 @@ pub(super) fn reservation(
         wanted.features = None;
     }
     lists::put(change, false, request, cluster, &mut wanted)?;
-    put_times(change, cluster, now, &mut wanted)?;
+    put_times(change, now, &mut wanted)?;
     put_resources(change, amounts, cluster, &mut wanted)?;
     cluster.test_reservation(&wanted)?;
     lists::check_associations(&wanted, cluster)?;
@@ -71,7 +69,6 @@ fn put_flags(change: &UpdateReservation, wanted: &mut Reservation) -> Result<(),
 
 fn put_times(
     change: &UpdateReservation,
-    cluster: &Cluster,
     now: Time,
     wanted: &mut Reservation,
 ) -> Result<(), Refused> {
@@ -82,7 +79,7 @@ fn put_times(
         }
         refuse_if(start + LATE_MAX < now, Errno::InvalidTimeValue, "")?;
         wanted.start = start;
-        if !wanted.has(flags::FIXED_END) {
+        if !wanted.has_fixed_end {
             wanted.end = start + length;
         }
     }
@@ -90,9 +87,7 @@ fn put_times(
         refuse_if(end + LATE_MAX < now, Errno::InvalidTimeValue, "")?;
         wanted.end = end;
         wanted.floats = wanted.floats.map(|(ahead, _)| (ahead, None));
-        if cluster.version() >= CLUSTER_VERSION_LIMITS {
-            wanted.flags |= flags::FIXED_END;
-        }
+        wanted.has_fixed_end = true;
     }
     if let Some(given) = given_duration(change) {
         let length = wanted.floats.and_then(|(_, lasts)| lasts).unwrap_or(length);
@@ -103,7 +98,7 @@ fn put_times(
         };
         wanted.end = (wanted.start + lasts).max(now);
         wanted.floats = wanted.floats.map(|(ahead, _)| (ahead, Some(lasts).filter(|it| it.0 > 0)));
-        wanted.flags &= !flags::FIXED_END;
+        wanted.has_fixed_end = false;
     }
     refuse_if(wanted.start >= wanted.end, Errno::InvalidTimeValue, "")
 }

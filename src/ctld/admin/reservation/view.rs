@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use flurm_model::{Chosen, CoreMap, NodeConf, NodeName, Reservation, reservation_flags as flags};
+use flurm_model::{Chosen, CoreMap, NodeConf, NodeName, Reservation};
 use flurm_wire::records::{ReservationInfo, ReservationInfoMsg, ReservedCores};
 use flurm_wire::{Message, NO_VAL, Release, UnixTime};
 
@@ -45,7 +45,7 @@ impl ViewContext<'_> {
             core_cnt: cores,
             end_time: UnixTime(end.secs()),
             features: one.features.clone(),
-            flags: one.flags & !flags::INTERNAL,
+            flags: one.flags,
             licenses: (!licenses.is_empty()).then_some(licenses),
             max_start_delay: u32::try_from(one.lends_for.as_secs()).unwrap_or(u32::MAX),
             name: Some(one.name.clone()),

@@ -1,14 +1,13 @@
 //! From srun's step request to the command that creates the step.
 
 mod older_srun;
-mod v19;
 
 use flurm_base::hostlist::Hostlist;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::step::StepOptions;
 use flurm_model::{
-    Addition, AskedTres, AsyncChange, CLUSTER_VERSION_SHAPES, Cluster, Command, EnforcePartLimits,
-    Errno, Job, Limit, Node, NodeName, StepSpec, step_flags,
+    AskedTres, Cluster, EnforcePartLimits, Errno, Job, Limit, Node, NodeName, Operation, StepSpec,
+    step_flags,
 };
 use flurm_wire::records::StepCreate;
 use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release};
@@ -42,24 +41,14 @@ pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Decision, Refused
     if msg.num_tasks == 0 {
         return Err(Errno::BadTaskCount.into());
     }
-    let mut spec = Box::new(spec(msg, release)?);
-    if spec.has(step_flags::EXTERNAL_LAUNCHER) {
-        cluster.require_version(CLUSTER_VERSION_SHAPES, "--external-launcher")?;
-    }
+    let mut spec = spec(msg, release)?;
     spec.nodes_excluded.extend(without_feature(cluster, job, text(&msg.features))?);
     check_time_limit(cluster, job, &spec)?;
-    let command = if cluster.version() < CLUSTER_VERSION_SHAPES {
-        v19::resolve(msg, job, &mut spec)?;
-        Command::CreateStep { at, job: job.id, key, spec }
-    } else {
-        let (spec, options) = resolve(cluster, job, *spec, options(msg, cluster, job, release))?;
-        Command::PlaceStep { at, job: job.id, key, spec: spec.into(), options: options.into() }
-    };
-    let Some(launch) = launch else {
-        return Ok(Decision::Propose(Box::new(command), ReplyKind::StepCreated { release }));
-    };
-    let command = command.with(Addition::AsyncSteps(AsyncChange::Submit(launch.into())));
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
+    let (spec, options) = resolve(cluster, job, spec, options(msg, cluster, job, release))?;
+    let kind = launch.as_ref().map_or(ReplyKind::StepCreated { release }, |_| ReplyKind::Submitted);
+    let (spec, options, launch) = (spec.into(), Some(options.into()), launch.map(Into::into));
+    let command = Operation::PlaceStep { job: job.id, key, spec, options, launch }.at(at);
+    Ok(Decision::Propose(Box::new(command), kind))
 }
 
 fn resolve(
@@ -128,17 +117,18 @@ fn names(list: &Option<String>) -> Result<Vec<NodeName>, Refused> {
 
 fn options(msg: &StepCreate, cluster: &Cluster, job: &Job, release: u16) -> StepOptions {
     let count = |value: u16| Some(value).filter(|value| (1..NO_VAL16).contains(value));
-    let mut options = StepOptions::default();
-    options.threads_per_core = count(msg.threads_per_core);
-    options.tasks_per_core = match release < Release::V23_02.version() {
-        // The request of 22.05 has no such field.
-        true => older_srun::tasks_per_core(cluster, job).and_then(count),
-        false => count(msg.ntasks_per_core),
-    };
-    options.tasks_per_gpu = count(msg.ntasks_per_tres);
-    options.plane_size = count(msg.plane_size);
-    options.cpu_freq = [msg.cpu_freq_min, msg.cpu_freq_max, msg.cpu_freq_gov].map(number);
-    options
+    StepOptions {
+        threads_per_core: count(msg.threads_per_core),
+        tasks_per_core: match release < Release::V23_02.version() {
+            // The request of 22.05 has no such field.
+            true => older_srun::tasks_per_core(cluster, job).and_then(count),
+            false => count(msg.ntasks_per_core),
+        },
+        tasks_per_gpu: count(msg.ntasks_per_tres),
+        plane_size: count(msg.plane_size),
+        cpu_freq: [msg.cpu_freq_min, msg.cpu_freq_max, msg.cpu_freq_gov].map(number),
+        ..StepOptions::default()
+    }
 }
 
 fn spec(msg: &StepCreate, release: u16) -> Result<StepSpec, Refused> {
@@ -182,5 +172,6 @@ fn spec(msg: &StepCreate, release: u16) -> Result<StepSpec, Refused> {
             per_socket: text(&msg.tres_per_socket),
             per_task: text(&msg.tres_per_task),
         },
+        has_implied_cpus: false,
     })
 }

@@ -40,7 +40,7 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
     let per_task = spec.asked.per_task.iter().flat_map(|list| list.split(','));
     let (own, gres): (Vec<&str>, Vec<&str>) = per_task.partition(|it| it.starts_with("cpu:"));
     let mut implied = spec.clone();
-    implied.flags |= step_flags::IMPLIED_CPUS;
+    implied.has_implied_cpus = true;
     if own.is_empty() && spec.asked.cpus_each.is_some() {
         implied.flags &= !step_flags::WHOLE;
         // Without a GPU count, 26.05 leaves the CPUs open, and the step gets the job's GPUs.

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use flurm_base::{JobId, Time, work};
 use flurm_conf::Conf;
 use flurm_ctld::{Action, Identity, Request, StartEstimates, ViewContext};
-use flurm_model::{Cluster, ClusterAct, Command, FORMAT_VERSION, Node, Order, Reply};
+use flurm_model::{Cluster, ClusterAct, Command, FORMAT_VERSION, Node, Operation, Order, Reply};
 use flurm_sched::{Backlog, FullPass, SampleSizes};
 use flurm_wire::{Message, Release};
 
@@ -47,11 +47,13 @@ impl<'t> Leader<'t> {
         let conf = conf.expect("a valid slurm.conf");
         let (at, config) = (NOW, Box::new(flurm_ctld::cluster_config(&conf, 0)));
         let mut leader = Self { cluster: Cluster::default(), conf, totals };
-        leader.commit(&Command::OfCluster { at, act: ClusterAct::Finalize(FORMAT_VERSION) });
-        leader.commit(&Command::Configure { at, config });
+        leader.commit(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(at));
+        leader.commit(&Operation::configure(config).at(at));
         for (name, hardware) in &site.nodes {
             let (node, facts) = (name.clone(), Box::new(hardware.facts.clone()));
-            leader.commit(&Command::NodeRegistered { at, node, facts, running: vec![] });
+            leader.commit(
+                &Operation::NodeRegistered { node, facts, running: vec![], features: None }.at(at),
+            );
         }
         assert!(leader.cluster.nodes().all(Node::is_usable), "a node is drained");
         leader
@@ -61,11 +63,13 @@ impl<'t> Leader<'t> {
     fn commit(&mut self, command: &Command) -> Reply {
         let decoded = Command::decode(&command.encode()).expect("a command");
         let reply = metered(|| self.cluster.apply(&decoded).reply);
-        match (command, &reply) {
-            (Command::ScheduleSelected { .. }, Reply::Scheduled { started, .. }) => {
+        match (&command.operation, &reply) {
+            (Operation::Schedule { selected, .. }, Reply::Scheduled { started, .. })
+                if !selected.is_empty() =>
+            {
                 self.totals.selected += started.len() as u64;
             }
-            (Command::PlaceStep { .. }, Reply::StepCreated { .. }) => self.totals.placed += 1,
+            (Operation::PlaceStep { .. }, Reply::StepCreated { .. }) => self.totals.placed += 1,
             _ => {}
         }
         reply
@@ -86,7 +90,8 @@ impl<'t> Leader<'t> {
             private_data: 0,
             gather_s: 0,
             has_scheduler_log: false,
-            outlook: &StartEstimates::default(),
+            restrictions: Default::default(),
+            estimates: &StartEstimates::default(),
         };
         let action = metered(|| flurm_ctld::decide(&request, &self.cluster, NOW));
         let reply = match flurm_ctld::with_pack_nodes(action, &self.conf) {
@@ -130,10 +135,10 @@ impl<'t> Leader<'t> {
         for order in self.cluster.outstanding().collect::<Vec<_>>() {
             self.commit(&match order {
                 Order::Prepare { job, attempt, node } => {
-                    Command::NodePrepared { at: NOW, job, attempt, node, errno: 0 }
+                    Operation::NodePrepared { job, attempt, node, errno: 0 }.at(NOW)
                 }
                 Order::Terminate { job, attempt, node, .. } => {
-                    Command::EpilogComplete { at: NOW, job, attempt, node, rc: 0 }
+                    Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(NOW)
                 }
                 _ => continue,
             });

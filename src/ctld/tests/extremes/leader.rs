@@ -4,14 +4,15 @@ use std::hint::black_box;
 
 use flurm_base::{JobId, Span, Time, work};
 use flurm_conf::Conf;
-use flurm_ctld::metrics::JobCounters;
 use flurm_ctld::{
     Action, Decision, Diagnostics, Expected, Identity, ReplyKind, Request, StartEstimates,
     ViewContext,
 };
 use flurm_model::{
-    BatchEnd, BurstAct, Cluster, ClusterAct, Command, Job, Order, Reply, TriggerAct,
+    BatchEnd, BurstAct, Cluster, ClusterAct, Command, Job, Operation, Order, Reply, TriggerAct,
 };
+use flurm_query::inspect;
+use flurm_query::metrics::JobCounters;
 use flurm_sched::{Backlog, FullPass, SampleSizes};
 use flurm_wire::{Message, Release};
 
@@ -73,13 +74,23 @@ impl<'t> Leader<'t> {
             counters: JobCounters::of(&Cluster::default()),
             totals,
         };
-        leader.commit(&Command::OfCluster { at, act: ClusterAct::Finalize(sites::version(site)) });
+        leader.commit(
+            &Operation::OfCluster { act: ClusterAct::Finalize(sites::version(site)) }.at(at),
+        );
         let config = sites::config(site);
         let nodes = config.nodes.clone();
-        leader.commit(&Command::Configure { at, config: Box::new(config) });
+        leader.commit(&Operation::configure(Box::new(config)).at(at));
         for conf in nodes {
             let facts = Box::new(sites::facts(conf.gres.is_some()));
-            leader.commit(&Command::NodeRegistered { at, node: conf.name, facts, running: vec![] });
+            leader.commit(
+                &Operation::NodeRegistered {
+                    node: conf.name,
+                    facts,
+                    running: vec![],
+                    features: None,
+                }
+                .at(at),
+            );
         }
         assert!(leader.cluster.nodes().all(flurm_model::Node::is_usable), "a node is drained");
         leader
@@ -98,6 +109,9 @@ impl<'t> Leader<'t> {
         let (kind, release) = (message.msg_type(), self.release);
         if Message::registered(kind, release).is_none() {
             return;
+        }
+        if let Message::RequestJobInfoSingle(query) = message {
+            self.explain(query.job.0.job_id);
         }
         let bytes = message.to_bytes(release);
         let message = metered(self.totals, || Message::decode(kind, release, &bytes));
@@ -118,6 +132,15 @@ impl<'t> Leader<'t> {
             _ => return,
         };
         metered(self.totals, || black_box(reply.to_bytes(release)));
+    }
+
+    /// Answers `flurm explain`.
+    fn explain(&mut self, job: u32) {
+        let (cluster, estimates, caller) =
+            (&self.cluster, &self.estimates, &inspect::Caller::root());
+        let context = inspect::Context { cluster, now: self.now, estimates, caller };
+        let query = inspect::Query::Explain { id: job.to_string() };
+        metered(self.totals, || black_box(inspect::answer(&query, &context).is_ok()));
     }
 
     pub(super) fn cluster(&self) -> &Cluster {
@@ -151,7 +174,8 @@ impl<'t> Leader<'t> {
             private_data: 0,
             gather_s: 0,
             has_scheduler_log: false,
-            outlook: estimates,
+            restrictions: Default::default(),
+            estimates,
         }
     }
 
@@ -162,7 +186,7 @@ impl<'t> Leader<'t> {
         if self.mode == Mode::Unchecked
             && let Decision::Propose(mut command, kind) = flurm_ctld::answer(&request, cluster, now)
         {
-            if let Command::Submit { spec, .. } = &mut *command {
+            if let Operation::Submit { spec, .. } = &mut command.operation {
                 // Earlier releases stored a node as often as it was listed.
                 for names in [&mut spec.nodes_required, &mut spec.nodes_excluded] {
                     *names = names.iter().cycle().take(names.len() * 100).cloned().collect();
@@ -207,12 +231,12 @@ impl<'t> Leader<'t> {
             }
             applied.reply
         });
-        match (command, &reply) {
+        match (&command.operation, &reply) {
             (_, Reply::Submitted { .. }) => self.totals.submitted += 1,
             (_, Reply::Scheduled { started, .. }) => self.totals.started += started.len() as u64,
             (_, Reply::StepCreated { .. }) => self.totals.steps += 1,
-            (Command::Update { .. }, Reply::Done) => self.totals.updates += 1,
-            (Command::PutReservation { .. }, Reply::Done) => self.totals.reservations += 1,
+            (Operation::Update { .. }, Reply::Done) => self.totals.updates += 1,
+            (Operation::PutReservation { .. }, Reply::Done) => self.totals.reservations += 1,
             _ => {}
         }
         reply
@@ -250,10 +274,9 @@ impl<'t> Leader<'t> {
         let commands: Vec<Command> = commands.collect();
         let turns = turns.filter(|_| commands.is_empty());
         if !evaluations.is_empty() {
-            self.commit(&Command::OfCluster {
-                at: now,
-                act: ClusterAct::StoreEvaluations(evaluations),
-            });
+            self.commit(
+                &Operation::OfCluster { act: ClusterAct::StoreEvaluations(evaluations) }.at(now),
+            );
         }
         commands.into_iter().chain(turns).for_each(|command| _ = self.commit(&command));
         let planned = plan.planned.into_iter();
@@ -281,7 +304,7 @@ impl<'t> Leader<'t> {
             out_of_memory: false,
             node_restarted: false,
         };
-        self.commit(&Command::BatchComplete { at: self.now, end });
+        self.commit(&Operation::batch_complete(end).at(self.now));
     }
 
     /// Continues from a snapshot.
@@ -299,24 +322,28 @@ impl<'t> Leader<'t> {
 fn due(cluster: &Cluster, at: Time) -> Vec<Command> {
     let mut all = Vec::new();
     let limits = cluster.time_limits_reached(at);
-    all.extend(limits.map(|(job, attempt)| Command::TimeLimitReached { at, job, attempt }));
-    all.extend(cluster.warnings_due(at).map(|(job, attempt)| Command::Warn { at, job, attempt }));
+    all.extend(limits.map(|(job, attempt)| Operation::TimeLimitReached { job, attempt }.at(at)));
+    all.extend(
+        cluster.warnings_due(at).map(|(job, attempt)| Operation::Warn { job, attempt }.at(at)),
+    );
     let marks = cluster.marks_passed(at);
-    all.extend(marks.map(|(job, attempt)| Command::MarkPassed { at, job, attempt }));
+    all.extend(marks.map(|(job, attempt)| Operation::MarkPassed { job, attempt }.at(at)));
     for (job, attempt, step) in cluster.step_limits_reached(at) {
-        all.push(Command::StepTimeLimitReached { at, job, attempt, step });
+        all.push(Operation::StepTimeLimitReached { job, attempt, step }.at(at));
     }
     let over = cluster.reservations_over(at).into_iter();
-    all.extend(over.map(|name| Command::ReservationOver { at, name }));
+    all.extend(over.map(|name| Operation::ReservationOver { name }.at(at)));
     let due_reservations = cluster.reservations_to_judge(at).into_iter();
-    all.extend(due_reservations.map(|name| Command::JudgeReservation { at, name }));
+    all.extend(due_reservations.map(|name| Operation::EvaluateReservation { name }.at(at)));
     let bursts = cluster.bursts_to_begin(at).into_iter();
-    all.extend(bursts.map(|job| Command::OfBurst { at, job, act: BurstAct::Begin.into() }));
+    all.extend(bursts.map(|job| Operation::OfBurst { job, act: BurstAct::Begin.into() }.at(at)));
     let is_due = |next: &Time| *next <= at;
-    let evaluate = Command::OfTriggers { at, act: TriggerAct::Judge.into() };
+    let evaluate = Operation::OfTriggers { act: TriggerAct::Judge.into() }.at(at);
     all.extend(cluster.trigger_next().filter(is_due).map(|_| evaluate));
-    all.extend(cluster.has_deferred_dependencies().then_some(Command::EvaluateDependencies { at }));
-    all.extend(cluster.purge_next().filter(is_due).map(|_| Command::Purge { at }));
+    all.extend(
+        cluster.has_deferred_dependencies().then_some(Operation::EvaluateDependencies.at(at)),
+    );
+    all.extend(cluster.purge_next().filter(is_due).map(|_| Operation::Purge.at(at)));
     all
 }
 
@@ -329,39 +356,41 @@ fn execute(cluster: &Cluster, at: Time, order: Order) -> Option<Command> {
             send(Message::RequestBatchJobLaunch(
                 view.launch(cluster.job(job)?, TERM)?.launch.into(),
             ));
-            Command::LaunchConfirmed { at, job, attempt, node }
+            Operation::LaunchConfirmed { job, attempt, node }.at(at)
         }
         Order::Prepare { job, attempt, node } => {
             let prolog = view.prepare(cluster.job(job)?, &node, TERM)?.launch;
             send(Message::RequestLaunchProlog(prolog.into()));
-            Command::NodePrepared { at, job, attempt, node, errno: 0 }
+            Operation::NodePrepared { job, attempt, node, errno: 0 }.at(at)
         }
         Order::Terminate { job, attempt, node, .. } => {
             send(Message::RequestTerminateJob(view.terminate(cluster.job(job)?, TERM).into()));
-            Command::EpilogComplete { at, job, attempt, node, rc: 0 }
+            Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at)
         }
         Order::Signal { job, attempt, sequence, .. } => {
-            Command::SignalDelivered { job, attempt, sequence }
+            Operation::SignalDelivered { job, attempt, sequence }.at(Time(0))
         }
         Order::SignalStep { job, attempt, step, sequence, .. } => {
-            Command::StepSignalDelivered { job, attempt, step, sequence }
+            Operation::StepSignalDelivered { job, attempt, step, sequence }.at(Time(0))
         }
         Order::Suspend { job, attempt, node, sequence, .. } => {
-            Command::SuspensionTold { at, job, attempt, node, sequence }
+            Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at)
         }
-        Order::Tell { job, attempt, news } => Command::NewsTold { at, job, attempt, news },
+        Order::Tell { job, attempt, news } => {
+            Operation::NoticeDelivered { job, attempt, news }.at(at)
+        }
         Order::Mail { job, kind, written } => {
             black_box(view.envelope(job, kind, written));
-            Command::MailSent { at, job, kind, written }
+            Operation::MailSent { job, kind, written }.at(at)
         }
         Order::Burst { job, turn } => {
             black_box(view.burst_work(job, turn, "script", "paths"));
             let done = BurstAct::Done { turn, error: None, environment: Vec::new() };
-            Command::OfBurst { at, job, act: done.into() }
+            Operation::OfBurst { job, act: done.into() }.at(at)
         }
         Order::Trigger { run } => {
             black_box(view.trigger_call(run));
-            Command::OfTriggers { at, act: TriggerAct::Ran(run).into() }
+            Operation::OfTriggers { act: TriggerAct::Ran(run).into() }.at(at)
         }
         _ => return None,
     })

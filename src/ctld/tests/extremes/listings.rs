@@ -3,7 +3,7 @@
 use flurm_base::Time;
 use flurm_ctld::listing::{self, Cache, Freshness, Poll};
 use flurm_ctld::{Decision, Request};
-use flurm_model::{Actor, Cluster, Command, Config, NodeChanges, NodeStateChange};
+use flurm_model::{Actor, Cluster, Command, Config, NodeChanges, NodeStateChange, Operation};
 use flurm_wire::messages::{JobInfoRequest, JobQuery, JobUserInfoRequest};
 use flurm_wire::{JobRef, Message, Release};
 
@@ -100,20 +100,20 @@ fn administer(cluster: &Cluster, at: Time, draw: &mut Draw<'_>) -> Command {
             nodes.rotate_left(usize::from(draw.byte() % 3));
             nodes.truncate(draw.pick(&[5, 6]));
             let config = Config { settings, nodes, partitions, by_order: true };
-            Command::Configure { at, config: config.into() }
+            Operation::configure(config.into()).at(at)
         }
         1 => {
             let main = cluster.partition("main").expect("every site has this partition");
             let mut partition = Box::new((*main.conf).clone());
             partition.hidden = draw.one_in(2);
             partition.billing_weights = Some(format!("CPU={}", draw.byte()));
-            Command::UpdatePartition { at, by, create: false, partition }
+            Operation::UpdatePartition { by, create: false, partition }.at(at)
         }
         _ => {
             let states = [NodeStateChange::Drain, NodeStateChange::Down, NodeStateChange::Resume];
             let (state, reason) = (Some(draw.pick(&states)), Some("test".to_owned()));
             let changes = NodeChanges { state, reason, ..NodeChanges::default() };
-            Command::UpdateNode { at, node, by, changes: changes.into() }
+            Operation::UpdateNode { node, by, changes: changes.into() }.at(at)
         }
     }
 }

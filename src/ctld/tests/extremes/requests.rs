@@ -1,6 +1,5 @@
 //! Builds requests: ordinary ones in which a few fields take extreme values.
 
-use flurm_ctld::explain::SHOW_FINDINGS;
 use flurm_wire::messages::{
     AssocMgrInfoRequest, CompleteJobAllocation, CrontabUpdate, InfoRequest, JobAllocInfo,
     JobInfoRequest, JobQuery, JobStateRequest, JobStepKill, KillJobs, Requeue, SelectedStep,
@@ -289,7 +288,7 @@ pub(super) fn query(draw: &mut Draw<'_>, jobs: &[u32]) -> Message {
     let (job, step_id) = (JobRef::job(id), StepId::step(id, 0));
     let about = JobAllocInfo { job, req_cluster: None };
     match draw.byte() % 12 {
-        0..=2 => Message::RequestJobInfoSingle(JobQuery { job, show_flags: SHOW_FINDINGS }),
+        0..=2 => Message::RequestJobInfoSingle(JobQuery { job, show_flags: 0 }),
         3 => {
             let desc = JobDesc { job_id: id, step_id: StepId::job(id), ..JobDesc::default() };
             Message::RequestJobWillRun(desc.into())

@@ -1,11 +1,12 @@
 //! Three cluster configurations that together enable the features which read a job's values.
 
 use std::collections::BTreeMap;
+use std::io;
 
 use flurm_conf::{Conf, TopologyConf};
 use flurm_model::{
-    AssociationSource, BurstPool, BurstRules, CLUSTER_VERSION_OLDEST, CLUSTER_VERSION_SHAPES,
-    Config, FORMAT_VERSION, NodeFacts,
+    AssociationSource, BurstPool, BurstRules, CLUSTER_VERSION_OLDEST, Config, FORMAT_VERSION,
+    NodeFacts,
 };
 
 use super::leader::USER;
@@ -71,15 +72,14 @@ Parent - a
 User - alice:DefaultAccount=a:MaxTRESMinsPerJob=cpu=4000000000000
 ";
 
-fn loader(text: &str) -> impl Fn(&str) -> Result<String, String> {
+fn loader(text: &str) -> impl Fn(&str) -> io::Result<String> {
     move |_| Ok(text.to_owned())
 }
 
-/// The newest cluster version for three choices in four. The others are those of earlier releases.
+/// The newest cluster version for three choices in four. The other is the oldest that is served.
 pub(super) fn version(choice: u8) -> u8 {
     match choice {
-        ..32 => CLUSTER_VERSION_OLDEST,
-        32..64 => CLUSTER_VERSION_SHAPES - 1,
+        ..64 => CLUSTER_VERSION_OLDEST,
         64.. => FORMAT_VERSION,
     }
 }

@@ -73,8 +73,7 @@ fn tuned(info: &mut BuildInfo, keys: &Keys<'_>, tuning: &Tuning) {
 
 /// Lists the cgroup.conf keys that the client's release knows.
 fn cgroup(keys: &Keys<'_>, conf: &CgroupConf) -> List<KeyPair> {
-    let shown = flurm_conf::Release::named(keys.release.name())
-        .map_or_else(Vec::new, |known| conf.shown(known));
+    let shown = conf.shown(keys.release);
     let pair =
         |(name, value): (&str, String)| KeyPair { name: Some(name.to_owned()), value: Some(value) };
     (!shown.is_empty()).then(|| shown.into_iter().map(pair).collect())

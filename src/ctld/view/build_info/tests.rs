@@ -28,7 +28,7 @@ struct Case {
 fn conf(text: &str) -> Conf {
     let load = |path: &str| match path {
         CONF_PATH => Ok(text.to_owned()),
-        _ => Err("no such file".to_owned()),
+        _ => Err(std::io::Error::other("no such file")),
     };
     flurm_conf::parse(&load, CONF_PATH).unwrap()
 }

@@ -8,7 +8,6 @@ use super::{Explanation, JobExplanation};
 
 /// An [`Explanation`] with a forecast. Its JSON has the same fields, and two more for each job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Forecasts {
     /// See [`Explanation::id`].
     pub id: String,
@@ -22,7 +21,6 @@ pub struct Forecasts {
 
 /// One record of [`Forecasts`]. Times are Unix seconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct JobForecast {
     /// Why it is pending.
     #[serde(flatten)]

@@ -15,8 +15,6 @@ use std::collections::BTreeMap;
 use flurm_base::Span;
 use flurm_model::{Job, JobBase, Reason, TaskSet};
 use flurm_sched::{Diagnoser, JobsAhead};
-use flurm_wire::UnixTime;
-use flurm_wire::records::JobInfo;
 
 pub use forecast::{Forecasts, JobForecast};
 pub use report::{Explanation, Finding, JobExplanation};
@@ -27,22 +25,17 @@ use crate::access::visibility::Visibility;
 use crate::job::target::{Found, Target};
 use crate::view::context::{ViewContext, clipped};
 
+/// Why an ID names no job to explain.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum IdError {
+pub enum IdError {
+    /// No such job is visible.
     #[error("{UNKNOWN_JOB}")]
     Unknown,
+    /// It is no job ID.
     #[error("{UNKNOWN_JOB}; the forms are 12, 12_3, 12_[1-5] and 12+1")]
     Syntax,
 }
 
-/// FLURM's flag in a single-job query that requests the full explanation. Slurm uses only the lower
-/// bits (slurm.h, `SHOW_*`).
-pub const SHOW_FINDINGS: u16 = 1 << 15;
-
-/// Prefix of a line that names an obstacle.
-pub const OBSTACLE: &str = "- ";
-/// Prefix of a line that suggests a change with which the job would start.
-pub const WAY_OUT: &str = "+ ";
 /// Slurm's text for a job that does not exist or that the caller may not see.
 pub const UNKNOWN_JOB: &str = "Invalid job id specified";
 
@@ -51,7 +44,7 @@ const RECORDS_MAX: usize = 8;
 
 impl ViewContext<'_> {
     /// Begins to explain a job ID expression.
-    pub(crate) fn explain_prepare_id(
+    pub fn explain_prepare_id(
         &self,
         id: &str,
         visibility: Visibility<'_>,
@@ -75,39 +68,23 @@ impl ViewContext<'_> {
             pending.iter().take(RECORDS_MAX).map(|(job, _)| self.explain_record(job, tasks));
         let omitted = pending.len().saturating_sub(RECORDS_MAX);
         let explanation = Explanation { id: id.to_owned(), jobs: Vec::new(), omitted, not_pending };
-        Ok(self.explain_work(explanation, records.collect()))
+        let records: Vec<Record> = records.collect();
+        let is_open = |record: &Record| record.shown.pending && record.shown.findings.is_empty();
+        let diagnoser = records.iter().any(is_open).then(|| Diagnoser::new(self.cluster, self.now));
+        Ok(ExplainWork { explanation, records, components: BTreeMap::new(), diagnoser })
     }
 
     /// Completes an explanation after [`ExplainWork::compute`].
-    pub(crate) fn explain_finish(
-        &self,
-        work: ExplainWork,
-        visibility: Visibility<'_>,
-    ) -> Explanation {
+    pub fn explain_finish(&self, work: ExplainWork, visibility: Visibility<'_>) -> Explanation {
         let describe = |record| self.explain_describe(record, &work.components, visibility);
         Explanation { jobs: work.records.iter().map(describe).collect(), ..work.explanation }
-    }
-
-    fn explain_work(&self, explanation: Explanation, records: Vec<Record>) -> ExplainWork {
-        let is_open = |record: &Record| record.shown.pending && record.shown.findings.is_empty();
-        let diagnoser = records.iter().any(is_open).then(|| Diagnoser::new(self.cluster, self.now));
-        ExplainWork {
-            explanation,
-            records,
-            components: BTreeMap::new(),
-            components_max: usize::MAX,
-            diagnoser,
-        }
     }
 
     /// Copies a record. `tasks` selects among those that it stands for.
     fn explain_record(&self, job: &Job, tasks: Option<&TaskSet>) -> Record {
         let info = self.job(job);
         let text = |text: &Option<flurm_wire::Text>| text.as_ref().map(|it| it.as_str().to_owned());
-        let fence = self.fence_obstacle(job).and_then(|line| {
-            let (reason, text) = line.strip_prefix(OBSTACLE)?.split_once(": ")?;
-            Some(Finding::new(reason, "fence", text.to_owned()))
-        });
+        let fence = self.fence_finding(job);
         let (mut id, mut tasks_before) = (shown_id(job), 0);
         if let (Some(array), Some(tasks)) =
             (job.array.as_ref().filter(|it| it.task.is_none()), tasks)
@@ -140,32 +117,6 @@ impl ViewContext<'_> {
             suggestions: Vec::new(),
             forecast: None,
         }
-    }
-
-    /// Explains one record in a single step. The caller holds the lock, so the work is limited.
-    fn explain_job(&self, job: &Job, visibility: Visibility<'_>) -> JobExplanation {
-        let work = self.explain_work(Explanation::default(), vec![self.explain_record(job, None)]);
-        let work = ExplainWork { components_max: RECORDS_MAX, ..work };
-        let explanation = self.explain_finish(work.compute(), visibility);
-        explanation.jobs.into_iter().next().unwrap_or_default()
-    }
-
-    /// Builds a job record whose `state_desc` lists all obstacles instead of Slurm's single reason.
-    pub(crate) fn explained(&self, job: &Job, visibility: Visibility<'_>) -> JobInfo {
-        let mut info = self.job(job);
-        let found = self.explain_job(job, visibility);
-        if !found.pending {
-            return info;
-        }
-        let obstacles = found.findings.iter().map(|one| format!("{OBSTACLE}{}", one.line()));
-        let suggestions = found.suggestions.iter().map(|one| format!("{WAY_OUT}{one}"));
-        let lines = obstacles.chain(suggestions).map(|line| line.replace(char::is_control, " "));
-        info.state_desc = Some(lines.collect::<Vec<_>>().join("\n").into());
-        if let Some(start) = found.expected_start {
-            info.start_time = UnixTime(start);
-            info.sched_nodes = found.expected_nodes.map(Into::into);
-        }
-        info
     }
 }
 

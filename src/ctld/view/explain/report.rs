@@ -74,7 +74,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub(super) fn new(reason: &str, kind: &str, text: String) -> Self {
+    pub(crate) fn new(reason: &str, kind: &str, text: String) -> Self {
         Self { reason: reason.to_owned(), kind: kind.to_owned(), text, ..Self::default() }
     }
 

@@ -15,8 +15,6 @@ pub struct ExplainWork {
     pub(super) records: Vec<Record>,
     /// The blockers of each component, if the records belong to a hetjob.
     pub(super) components: BTreeMap<JobId, Vec<Blocker>>,
-    /// How many components are examined beside `records`.
-    pub(super) components_max: usize,
     /// `None` if no record is pending, and after [`Self::compute`].
     pub(super) diagnoser: Option<Diagnoser<'static>>,
 }
@@ -41,8 +39,8 @@ impl ExplainWork {
         let Some(mut diagnoser) = self.diagnoser.take() else { return self };
         let het = self.records.first().and_then(|record| record.job.het.as_ref());
         let members = het.map(|het| het.members.clone()).unwrap_or_default();
-        let examined = members.iter().take(self.components_max);
-        self.components = examined.filter_map(|id| Some((*id, diagnoser.blockers(*id)?))).collect();
+        self.components =
+            members.iter().filter_map(|id| Some((*id, diagnoser.blockers(*id)?))).collect();
         let is_whole = !members.is_empty() && self.components.len() == members.len();
         let each_fits = is_whole && self.components.values().all(Vec::is_empty);
         let joint = each_fits.then(|| diagnoser.joint_blocker(&members)).flatten();

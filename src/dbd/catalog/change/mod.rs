@@ -245,7 +245,28 @@ impl Edit<'_> {
     }
 
     fn has_revised_rules(&self) -> bool {
-        self.rules == Rules::Revised
+        self.rules >= Rules::Revised
+    }
+
+    /// Refuses a limit that would hold no job.
+    fn check_tres_limits(&self, record: &impl super::limits::Limited) -> Result<(), Refusal> {
+        let mut limits = super::entities::Limits::default();
+        if self.has_corrected_rules() {
+            limits.apply(record, &self.catalog)?;
+        }
+        let ids = limits.tres.values().flat_map(|counts| counts.keys());
+        let mut names = ids.filter_map(|id| self.catalog.tres.get(id)).map(|it| it.full_name());
+        match names.find(|name| !flurm_conf::associations::is_allocated_tres(name)) {
+            None => Ok(()),
+            Some(name) => {
+                let text = format!("limits on the TRES {name} are not supported");
+                Err(Refusal::new(Errno::ESLURM_INVALID_TRES, text))
+            }
+        }
+    }
+
+    fn has_corrected_rules(&self) -> bool {
+        self.rules >= Rules::Corrected
     }
 
     /// Whether to answer as slurmdbd 26.05 where the clients up to 24.11 expect otherwise.

@@ -26,6 +26,7 @@ pub(super) struct Settings<'r> {
 
 impl<'r> Settings<'r> {
     pub(super) fn new(record: &'r wire::Association, edit: &Edit<'_>) -> Result<Self, Refusal> {
+        edit.check_tres_limits(record)?;
         let catalog = &edit.catalog;
         let mut qos = QosChange::parse(record.qos_list.as_deref(), catalog)?;
         if !edit.has_revised_rules() {
@@ -205,12 +206,7 @@ impl Edit<'_> {
                 tree.set_default_account(&user, &account);
             }
             if !settings.qos.is_empty() || settings.default_qos.is_some() {
-                let children = changed.iter().flat_map(|id| tree.children(*id, true));
-                let users = children.filter(|id| {
-                    tree.get(*id).is_some_and(|it| !it.deleted && !it.user.is_empty())
-                });
-                let affected: BTreeSet<u32> = users.chain(changed.iter().copied()).collect();
-                self.check_default_qos(&cluster, &Vec::from_iter(affected))?;
+                self.check_default_qos_below(&cluster, &changed)?;
             }
             if !changed.is_empty() {
                 let info = &settings.info;
@@ -218,6 +214,22 @@ impl Edit<'_> {
             }
         }
         if lines.is_empty() { Err(no_change()) } else { Ok(Reply::List(lines)) }
+    }
+
+    /// Checks the default QOS of the `changed` associations and of those that inherit from them.
+    fn check_default_qos_below(&mut self, cluster: &str, changed: &[u32]) -> Result<(), Refusal> {
+        let is_corrected = self.has_corrected_rules();
+        let tree = self.catalog.tree_mut(cluster);
+        let children = changed.iter().flat_map(|id| tree.children(*id, true));
+        let users = children
+            .filter(|id| tree.get(*id).is_some_and(|it| !it.deleted && !it.user.is_empty()));
+        let mut affected: BTreeSet<u32> = users.chain(changed.iter().copied()).collect();
+        for id in changed.iter().filter(|_| is_corrected) {
+            let below = tree.subtree(*id, true);
+            self.meter.charge(below.len())?;
+            affected.extend(below.iter().filter(|id| tree.get(**id).is_some_and(|it| !it.deleted)));
+        }
+        self.check_default_qos(cluster, &Vec::from_iter(affected))
     }
 
     /// Changes and moves one association. Returns it with the lines for it and the descendants that
@@ -295,12 +307,22 @@ impl Edit<'_> {
         let allowed = inherited.allowed_qos();
         require(settings.qos.granted().all(|qos| allowed.contains(&qos)))?;
         let before = Effective::of(tree.ancestry(id.unwrap_or(0))).limits;
-        let after = Effective::of([(0, new)].into_iter().chain(tree.ancestry(new.parent))).limits;
+        let mut after =
+            Effective::of([(0, new)].into_iter().chain(tree.ancestry(new.parent))).limits;
         let mut parents = Limits::default();
         // A `Grp` limit above the parent's is harmless, because that one still applies.
         let with_groups = !self.has_revised_rules();
         tree.ancestry(new.parent).for_each(|(_, it)| parents.inherit(&it.limits, with_groups));
-        if after.rises_above(&before, &before) || after.rises_above(&before, &parents) {
+        // A higher `MinPrioThreshold` is the stricter one.
+        let threshold = |limits: &Limits| limits.counts.get(&Count::MinPrioThreshold).copied();
+        let mut is_lowered = false;
+        if self.has_corrected_rules() {
+            let least = threshold(&parents).min(threshold(&before).or(threshold(&parents)));
+            is_lowered = threshold(&after) < least;
+            after.counts.remove(&Count::MinPrioThreshold);
+        }
+        if is_lowered || after.rises_above(&before, &before) || after.rises_above(&before, &parents)
+        {
             let errno = match self.release() >= Release::V23_11 {
                 true => Errno::ESLURM_COORD_NO_INCREASE_JOB_LIMIT,
                 false => Errno::ESLURM_ACCESS_DENIED,

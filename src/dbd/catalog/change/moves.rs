@@ -44,7 +44,7 @@ impl Edit<'_> {
         require(self.manages(parent) && self.manages(&above.account))?;
         Ok(match tree.account(parent) {
             None => Move::Stops(missing(parent, cluster)),
-            Some(target) if target == it.parent => Move::Skips,
+            Some(target) if target == it.parent && !self.has_corrected_rules() => Move::Skips,
             Some(target) if tree.ancestry(target).any(|(ancestor, _)| ancestor == id) => {
                 Move::Stops(descendant(parent, &it.account, cluster))
             }

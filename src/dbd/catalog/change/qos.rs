@@ -93,6 +93,7 @@ impl Edit<'_> {
     }
 
     fn set_qos(&mut self, id: u32, record: &wire::Qos) -> Result<Vec<String>, Refusal> {
+        self.check_tres_limits(record)?;
         let mut qos = self.catalog.qos.get(&id).cloned().ok_or_else(no_change)?;
         let info = apply(&mut qos, record, &self.catalog)?;
         self.meter.entity("", &qos)?;

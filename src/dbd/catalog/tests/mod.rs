@@ -114,7 +114,7 @@ impl Site {
             store,
             settings: Settings::default(),
             caller: Caller::daemon(CLUSTER),
-            rules: Rules::Revised,
+            rules: Rules::Corrected,
             now: Time::from_secs(1000),
         };
         let request = wire::RegisterController { port: 6817, dimensions: 1, ..Default::default() };
@@ -125,7 +125,7 @@ impl Site {
     /// The QOS `high` (2) and `low` (3), and the accounts `sci` with `phys` and `chem`, and `art`.
     /// `ann` is in `phys` and `chem`, `bob` in `phys`, and `cat` in `art`.
     fn new() -> Self {
-        Self::with_rules(Rules::Revised)
+        Self::with_rules(Rules::Corrected)
     }
 
     fn with_rules(rules: Rules) -> Self {

@@ -1,4 +1,5 @@
-//! [`Rules::Revised`]. The expected values are those of slurmdbd 26.05.
+//! [`Rules::Revised`] and [`Rules::Corrected`]. The expected values are those of slurmdbd 26.05, and of
+//! the changelog of 26.11.
 
 use flurm_wire::UnixTime;
 use flurm_wire::dbd::assoc_flags;
@@ -80,14 +81,38 @@ fn only_the_first_partition_of_a_new_user_is_the_default() {
 }
 
 #[test]
-fn an_invalid_or_unchanged_parent_changes_nothing() {
+fn an_invalid_parent_changes_nothing_and_an_unchanged_one_no_longer_drops_the_limits() {
     let mut site = Site::new();
     let version = site.catalog.version();
     let request = |name| modify("sci", "", wire::Association { max_jobs: 3, ..parent(name) });
     site.ok(&request("missing"));
     site.ok(&request("phys"));
-    assert_eq!(site.send(&request("root")), Errno::SLURM_NO_CHANGE_IN_DATA);
     assert_eq!(site.catalog.version(), version);
+    site.ok(&request("root"));
+    assert_eq!(site.association("sci", "").max_jobs, 3);
+    let refusal = Site::with_rules(Rules::Revised).send(&request("root"));
+    assert_eq!(refusal, Errno::SLURM_NO_CHANGE_IN_DATA);
+}
+
+#[test]
+fn a_coordinator_may_raise_min_prio_threshold_and_not_lower_it() {
+    let mut site = Site::new();
+    let threshold = |min_prio_thresh| wire::Association { min_prio_thresh, ..Default::default() };
+    site.ok(&modify("sci", "", threshold(100)));
+    site.ok(&add_coordinator("ann", "sci"));
+    site.become_user("ann");
+    let refusal = site.send(&modify("phys", "bob", threshold(99)));
+    assert_eq!(refusal, Errno::ESLURM_COORD_NO_INCREASE_JOB_LIMIT);
+    site.ok(&modify("phys", "bob", threshold(200)));
+    site.ok(&modify("phys", "bob", threshold(100)));
+}
+
+#[test]
+fn a_user_below_a_subaccount_keeps_access_to_the_default_qos() {
+    let mut site = Site::new();
+    site.ok(&modify("sci", "", qos_list("1,2")));
+    site.ok(&modify("phys", "bob", wire::Association { def_qos_id: 2, ..Default::default() }));
+    assert_eq!(site.send(&modify("sci", "", qos_list("1"))), Errno::ESLURM_NO_REMOVE_DEFAULT_QOS);
 }
 
 #[test]

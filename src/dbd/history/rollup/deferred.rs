@@ -16,7 +16,6 @@ use crate::history::rows::{Progress, Record};
 
 /// The result of [`roll_up_or_defer`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct RollupPiece {
     /// Whether more rollups are due, a deferred one included.
     pub has_more: bool,

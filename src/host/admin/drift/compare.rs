@@ -14,7 +14,6 @@ const REPLICATED: &str = "partitions, topology or other replicated settings";
 
 /// The baseline for comparing the daemons' files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reference {
     /// The configuration in force.
     InForce,

@@ -32,7 +32,6 @@ pub(crate) enum Sender<'a, E: Env> {
 
 /// The reports of the daemons that replied.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Survey {
     /// The name of the leader.
     pub leader: String,

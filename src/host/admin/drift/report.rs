@@ -40,7 +40,6 @@ pub(super) type Checksums = BTreeMap<String, u32>;
 /// except for the cluster's name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct FilesReport {
     /// The `ClusterName` that the daemon has loaded.
     pub cluster_name: String,

@@ -99,9 +99,8 @@ pub(super) fn tables(
     for query in Tables::queries(cluster, with_deleted) {
         let reply =
             catalog.query(&cx, tx, &BTreeSet::new(), &query).expect("a query of the catalog");
-        let absorbed =
-            reply.map_err(|refusal| refusal.to_string()).and_then(|reply| tables.absorb(reply));
-        absorbed.map_err(StoreError::Unavailable)?;
+        let reply = reply.map_err(|refusal| StoreError::Unavailable(refusal.to_string()))?;
+        tables.absorb(reply).map_err(|error| StoreError::Unavailable(error.to_string()))?;
     }
     Ok(tables)
 }

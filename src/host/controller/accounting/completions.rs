@@ -59,7 +59,7 @@ async fn log_some<E: Env>(controller: &Controller<E>) -> Result<bool, Accounting
     let (cluster, mut lines) = (super::cluster_name(controller), String::new());
     let tracked = controller.locked().cluster().settings().accounting.tres.clone();
     for (_, record) in &entries {
-        let Record::Job(job) = &**record else { continue };
+        let Record::Job(job, _) = &**record else { continue };
         let mut job = job.clone();
         // GRES and licenses count only if AccountingStorageTRES names them.
         job.requested.retain(|(name, _)| !name.contains('/') || tracked.contains(name));

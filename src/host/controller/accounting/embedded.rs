@@ -269,15 +269,10 @@ impl<E: Env> Backend<E> for Embedded<E> {
         Ok(replies)
     }
 
-    fn meters_commits(&self) -> bool {
-        self.0.locked().cluster().version() >= flurm_model::CLUSTER_VERSION_FAULTS
-    }
-
     fn rules(&self) -> flurm_dbd::Rules {
-        if self.0.locked().cluster().version() >= flurm_model::CLUSTER_VERSION_LIMITS {
-            flurm_dbd::Rules::Revised
-        } else {
-            flurm_dbd::Rules::Original
+        match self.0.locked().cluster().version() {
+            flurm_model::CLUSTER_VERSION_ACCESS.. => flurm_dbd::Rules::Corrected,
+            _ => flurm_dbd::Rules::Revised,
         }
     }
 

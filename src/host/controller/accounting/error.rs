@@ -47,8 +47,8 @@ pub(crate) enum AccountingError {
     #[error("{0}")]
     BatchRefused(String),
     /// A query was refused, or its reply makes no sense.
-    #[error("{0}")]
-    InvalidTables(String),
+    #[error(transparent)]
+    InvalidTables(flurm_ctld::accounting::ReplyError),
     /// The state machine refused a change of associations.
     #[error("{0}")]
     PolicyRefused(String),

@@ -34,7 +34,7 @@ use flurm_base::sync::Mutex;
 use flurm_ctld::accounting::{Tables, Target};
 use flurm_dbd::replication::{Cursor, Window};
 use flurm_dbd::write::Outcome;
-use flurm_model::{Cluster, Command, OutboxAct, Queue, Reply, Storage};
+use flurm_model::{Cluster, Operation, OutboxAct, Queue, Reply, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env, Watch, WatchReceiver, WatchSender};
 
 pub(crate) use self::health::Fault;
@@ -191,7 +191,7 @@ async fn propose<E: Env>(
     act: OutboxAct,
 ) -> Result<Reply, ProposeFailure> {
     controller
-        .propose(&Command::OfOutbox { at: controller.env().clock().wall(), act: Box::new(act) })
+        .propose(&Operation::OfOutbox { act: Box::new(act) }.at(controller.env().clock().wall()))
         .await
 }
 

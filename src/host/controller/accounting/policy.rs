@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_ctld::accounting::{Tables, policy};
-use flurm_model::{AssociationAct, AssociationSource, Command, Reply, Storage};
+use flurm_model::{AssociationAct, AssociationSource, Operation, Reply, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::Release;
 
@@ -115,7 +115,7 @@ pub(super) async fn commit<E: Env>(
     act: AssociationAct,
 ) -> Result<(), AccountingError> {
     let command =
-        Command::OfAssociations { at: controller.env().clock().wall(), act: Box::new(act) };
+        Operation::OfAssociations { act: Box::new(act) }.at(controller.env().clock().wall());
     match controller.propose(&command).await {
         Ok(Reply::Refused(refusal)) => Err(AccountingError::PolicyRefused(refusal.text)),
         Ok(_) => Ok(()),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flurm_ctld::Refused;
 use flurm_ctld::accounting::policy::usage_resets;
-use flurm_model::{Command, Reply, Storage};
+use flurm_model::{Operation, Reply, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, WatchReceiver};
 use flurm_wire::dbd::Update;
 use flurm_wire::messages::ReturnCode;
@@ -37,7 +37,7 @@ pub(crate) async fn apply<E: Env>(attempt: &Attempt<'_, E>, updates: &[Update]) 
         let (at, act) = (controller.env().clock().wall(), Box::new(resets));
         let failed = |text| Refused::because(Errno::SLURM_ERROR.0, text).message();
         match attempt
-            .open(&Plan::AccountingUpdate, Some(&Command::OfAssociations { at, act }))
+            .open(&Plan::AccountingUpdate, Some(&Operation::OfAssociations { act }.at(at)))
             .await
         {
             Ok(Reply::Refused(refusal)) => return failed(refusal.text),
@@ -91,7 +91,7 @@ pub(crate) async fn serve_connection<E: Env>(
             return;
         }
         (sender.msg_type, sender.body) = (parts.msg_type, parts.body.to_vec());
-        sender.key = once::is_enabled(controller).then(|| once::fresh_key(controller).0);
+        sender.key = Some(once::fresh_key(controller).0);
         let Some((msg_type, body)) = through_leader(controller, stream, &sender).await else {
             return;
         };

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use flurm_base::panics::contain;
 use flurm_conf::{Conf, FlurmConf};
 use flurm_ctld::conf_diff::{self, Preview, Rollback};
-use flurm_model::{CLUSTER_VERSION_POLICY, Config, Receipt, Reply};
+use flurm_model::{Config, Receipt, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use super::error::AdminError;
-use crate::admin::{Json, json};
+use crate::admin::{Json, json, json_of};
 use crate::controller::members::ReloadCause;
 use crate::controller::once::{Attempt, IN_DOUBT, Plan};
 use crate::controller::reconfigure;
@@ -19,11 +19,11 @@ use crate::setup::Files;
 
 pub(super) async fn apply<E: Env>(attempt: &Attempt<'_, E>) -> Json {
     let applied = reconfigure::reconfigure(attempt).await;
-    applied.inspect_err(|error| tracing::error!("could not reconfigure: {error}"))?;
-    json(())
+    let applied = applied.inspect_err(|error| tracing::error!("could not reconfigure: {error}"));
+    json_of(applied.map(drop))
 }
 
-pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Json {
+pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Result<Preview, AdminError> {
     let (loaded, prepared) = {
         let _lock = ConfigLock::take(controller).await;
         let prepared = reconfigure::prepare(controller, ReloadCause::Order).await;
@@ -38,14 +38,12 @@ pub(super) async fn diff<E: Env>(controller: &Controller<E>) -> Json {
     }
     let mut preview = preview(controller, *config).await?;
     preview.add_file_changes(loaded.changes_in(&read));
-    json(preview)
+    Ok(preview)
 }
 
 pub(super) async fn history<E: Env>(controller: &Controller<E>) -> Json {
     let cluster = controller.cluster();
-    let allowed = cluster.require_version(CLUSTER_VERSION_POLICY, "the configuration history");
-    allowed.map_err(|refusal| refusal.text)?;
-    json(compute::<E, _>(move || conf_diff::history(cluster.config_history())).await?)
+    json_of(compute::<E, _>(move || conf_diff::history(cluster.config_history())).await)
 }
 
 /// Applies an earlier configuration. If that terminates jobs, `confirmed` must be the serial number
@@ -65,15 +63,18 @@ pub(super) async fn rollback<E: Env>(
     if confirmed.is_some_and(|serial| serial != replaces) {
         return Err("the configuration has changed meanwhile; run the command again".to_owned());
     }
-    let (number, config) = conf_diff::rollback_config(&controller.cluster(), number)?;
+    let earlier = conf_diff::rollback_config(&controller.cluster(), number);
+    let (number, config) = earlier.map_err(|error| error.to_string())?;
     let warnings = check_files(controller, &config).await;
     let warnings = warnings.map_err(|text| format!("cannot roll back to {number}: {text}"))?;
-    let preview = preview(controller, config.clone()).await?;
+    let preview = preview(controller, config.clone()).await.map_err(|error| error.to_string())?;
     let applies = confirmed.is_some() || !preview.terminates_jobs();
     let applied_as = applies.then_some(config.settings.files.serial);
     let reply = json(Rollback { number, replaces, applied_as, preview, warnings })?;
     if applies {
-        reconfigure::propose(attempt, &Plan::Rollback(reply.to_string()), Box::new(config)).await?;
+        let plan = Plan::Rollback(reply.to_string());
+        let proposed = reconfigure::propose(attempt, &plan, Box::new(config)).await;
+        proposed.map_err(|error| error.to_string())?;
         tracing::warn!(uid, "rolled back to configuration {number}; the files are unchanged");
         // Followers reload their files on every configuration, and the leader must not differ.
         controller.setup().reload_or_log().await;
@@ -101,12 +102,12 @@ async fn check_files<E: Env>(
     let read = setup.read_again().await;
     let loaded = keep_loaded_files(controller);
     let check = |files| conf_diff::check_files(config, keys(files), setup.slurm_uid());
-    let of_loaded = check(&loaded).map_err(AdminError::ConfRefused)?;
+    let of_loaded = check(&loaded)?;
     let Ok(read) = &read else {
         let invalid = "the leader's files are invalid; see `flurm conf check`".to_owned();
         return Ok(of_loaded.into_iter().chain([invalid]).collect());
     };
-    let mut warnings = Vec::from_iter(check(read).map_err(AdminError::ConfRefused)?);
+    let mut warnings = Vec::from_iter(check(read)?);
     let edits = loaded.changes_in(read);
     if !edits.is_empty() {
         let edited: Vec<String> = edits.into_iter().map(|field| field.key).collect();
@@ -137,7 +138,7 @@ async fn preview<E: Env>(
     let at = controller.env().clock().wall();
     compute::<E, _>(move || Preview::of(&cluster, config, at))
         .await?
-        .map_err(AdminError::ConfRefused)
+        .map_err(|refusal| AdminError::ConfRefused(refusal.text))
 }
 
 /// Runs `work` off the async threads. A panic fails only the request.

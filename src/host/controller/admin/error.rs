@@ -48,6 +48,8 @@ pub(crate) enum AdminError {
     BackupTimeout,
     #[error(transparent)]
     Propose(#[from] ProposeFailure),
+    #[error(transparent)]
+    Rollback(#[from] flurm_ctld::conf_diff::RollbackError),
+    #[error(transparent)]
+    Reconfigure(#[from] crate::controller::error::ReconfigureError),
 }
-
-flurm_base::into_string!(AdminError);

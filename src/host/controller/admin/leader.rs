@@ -9,7 +9,7 @@ use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use super::{NO_QUORUM, RELEASE, conf, nodes, version};
 use crate::admin::RefusalCode;
-use crate::admin::{self, Json, Request, json};
+use crate::admin::{self, Json, Request, json, json_of};
 use crate::auth::Verified;
 use crate::controller::leader::leases;
 use crate::controller::once::{self, Attempt, IN_DOUBT};
@@ -29,18 +29,12 @@ pub(super) async fn ask<E: Env>(
 ) -> Json {
     let body = serde_json::to_vec(request).expect("a request can be written as JSON");
     let mut forwarded = Forwarded::between_peers(sender.identity.uid, RELEASE, body);
-    if once::is_enabled(controller) {
-        forwarded.key = Some(sender.key.unwrap_or_else(|| once::fresh_key(controller)).0);
-    }
-    // Finalizing is idempotent, and is how a cluster gets receipts.
-    let may_retry = forwarded.key.is_some() || *request == Request::Finalize;
+    forwarded.key = Some(sender.key.unwrap_or_else(|| once::fresh_key(controller)).0);
     let clock = controller.env().clock();
     let (mut deadline, mut is_in_doubt) = (clock.monotonic() + controller.hold_max(), false);
     while clock.monotonic() < deadline {
         match ask_once(controller, &forwarded).await {
-            Some(Err(text))
-                if may_retry && RefusalCode::decode(&text) == Some(RefusalCode::OutcomeUnknown) =>
-            {
+            Some(Err(text)) if RefusalCode::decode(&text) == Some(RefusalCode::OutcomeUnknown) => {
                 // The attempt may have outlasted the deadline.
                 if !is_in_doubt {
                     deadline = clock.monotonic() + controller.hold_max();
@@ -63,7 +57,7 @@ async fn ask_once<E: Env>(controller: &Controller<E>, forwarded: &Forwarded) -> 
         Ok(serve_peer(controller, forwarded).await)
     } else {
         match raft.forward(leader.id, forwarded.encode(), LEADER_WAIT).await {
-            Ok(bytes) => codec::decode(&bytes),
+            Ok(bytes) => codec::decode(&bytes).map_err(|error| error.to_string()),
             Err(ForwardError::Unknown) => Err(IN_DOUBT.to_owned()),
             Err(ForwardError::Unreachable | ForwardError::Refused(_)) => return None,
         }
@@ -117,9 +111,7 @@ async fn answer<E: Env>(
     let Some(request) = request else { return Some(unknown()) };
     Some(match request {
         Request::Verify => json(digest::verify(controller).await?),
-        Request::Finalize => {
-            version::finalize(controller, uid).await.map_err(String::from).and_then(json)
-        }
+        Request::Finalize => json_of(version::finalize(controller, uid).await),
         Request::Nodes | Request::ChangeNodes { .. }
             if !controller.locked().cluster().is_configured() =>
         {
@@ -136,7 +128,7 @@ async fn answer<E: Env>(
         Request::ReportLease { holder, report } => {
             json(Box::pin(leases::on_report(controller, &holder, report)).await)
         }
-        Request::ConfDiff => conf::diff(controller).await,
+        Request::ConfDiff => json_of(conf::diff(controller).await),
         Request::ConfHistory => conf::history(controller).await,
         Request::ConfRollbackConfirmed { number, replaces } => {
             conf::rollback(attempt, Some(number), Some(replaces), uid).await

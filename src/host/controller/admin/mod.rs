@@ -43,9 +43,7 @@ pub(crate) async fn serve<E: Env>(
         Ok(Request::Clock) => json(controller.env().clock().wall().0),
         Ok(Request::Status) => json(status::own(controller, uid).await),
         Ok(Request::Files) => json(files::report(controller).await),
-        Ok(Request::Daemons) => {
-            status::daemons(controller, uid).map_err(String::from).and_then(json)
-        }
+        Ok(Request::Daemons) => admin::json_of(status::daemons(controller, uid)),
         Ok(Request::Reload { .. }) => return reload(controller, stream).await,
         Ok(Request::Backup) => return backup::send(controller, stream).await,
         Ok(Request::Inspect(query)) => json(inspect::answer(controller, sender, &query).await),
@@ -82,8 +80,7 @@ async fn reload<E: Env>(controller: &Controller<E>, stream: &mut <E::Net as Net>
     let prepared = checked.and_then(|build| {
         executable.prepare_exec().map(|()| build).map_err(RequestError::Executable)
     });
-    admin::send_reply::<E>(stream, &prepared.as_ref().map_err(ToString::to_string).and_then(json))
-        .await;
+    admin::send_reply::<E>(stream, &admin::json_of(prepared.as_ref())).await;
     if prepared.is_ok() {
         controller.local().retirement.notify();
     }

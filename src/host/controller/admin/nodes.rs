@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use flurm_base::{Hostlist, Span, Time};
-use flurm_ctld::{Inventory, NodeAction};
+use flurm_ctld::NodeAction;
 use flurm_model::{Cluster, Command, Node, NodeName, Reply};
+use flurm_query::Inventory;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::{Errno, Message};
 
@@ -60,9 +61,12 @@ pub(super) async fn change<E: Env>(
 ) -> Option<Json> {
     let controller = attempt.controller();
     let term = controller.leading()?;
-    let mut names = match action.validate().and_then(|()| Ok(expand(nodes)?)) {
+    if let Err(obstacle) = action.validate() {
+        return Some(Err(obstacle.to_string()));
+    }
+    let mut names = match expand(nodes) {
         Ok(names) => names,
-        Err(text) => return Some(Err(text)),
+        Err(error) => return Some(Err(error.to_string())),
     };
     let mut indexes: Indexes = names.iter().cloned().zip(0..).collect();
     names.retain(|name| attempt.earlier_reply(indexes[name]) != Some(&Reply::Done));
@@ -128,7 +132,7 @@ async fn commit<E: Env>(
                 let last = indexes.get(name).and_then(|it| Some(attempt.part(*it, more.pop()?)));
                 commands.extend(more.into_iter().chain(last));
             }
-            Err(text) => drop(failures.insert(name.clone(), text)),
+            Err(obstacle) => drop(failures.insert(name.clone(), obstacle.to_string())),
         }
         subjects.resize(commands.len(), name);
     }

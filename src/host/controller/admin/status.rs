@@ -138,6 +138,6 @@ pub(super) fn daemons<E: Env>(
             .map(of_storage)
             .collect(),
     };
-    let slurmd_nodes = Some(slurmd.iter().map(|node| node.conf.name.to_string()).collect());
+    let slurmd_nodes = slurmd.iter().map(|node| node.conf.name.to_string()).collect();
     Ok(DaemonList { daemons, slurmd_nodes })
 }

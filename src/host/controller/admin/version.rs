@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flurm_model::{ClusterAct, Command, NewEpoch};
+use flurm_model::{ClusterAct, NewEpoch, Operation};
 use flurm_rt::{Clock, Env};
 
 use super::error::AdminError;
@@ -14,7 +14,7 @@ async fn propose<E: Env>(
     act: ClusterAct,
 ) -> Result<(), ProposeFailure> {
     let at = controller.env().clock().wall();
-    controller.propose(&Command::OfCluster { at, act }).await.map(drop)
+    controller.propose(&Operation::OfCluster { act }.at(at)).await.map(drop)
 }
 
 /// Gives a cluster that has no configuration yet an epoch, and the version of this executable.

@@ -1,8 +1,8 @@
 //! Translates the paths under `/dashboard/api/` to resources, and their errors to responses.
 
 use flurm_base::Time;
-use flurm_ctld::dashboard::{Action, ActionError, Period};
-use flurm_ctld::inspect::{CountQuery, ErrorKind, ListQuery, Query, QueryError, Selection};
+use flurm_query::dashboard::{Action, ActionError, Period};
+use flurm_query::inspect::{CountQuery, ErrorKind, ListQuery, Query, QueryError, Selection};
 use http::StatusCode;
 
 use super::storage::Report;
@@ -66,7 +66,7 @@ pub(super) fn parse(
         "goodput" => {
             let seconds = parameters("checkpoint_s").map(|text| text.parse()).transpose();
             let seconds = seconds.map_err(|_| invalid("checkpoint_s", "must be a whole number"))?;
-            let query = flurm_ctld::goodput::Query::new(text("period"), seconds, GOODPUT_ROWS);
+            let query = flurm_query::goodput::Query::new(text("period"), seconds, GOODPUT_ROWS);
             Resource::Report(Report::Goodput(period()?, query))
         }
         "action" => Resource::Action(Action::new(&text("name"), &text("id"), &text("reason"))),

@@ -1,7 +1,7 @@
 //! Reads the attempts of a goodput report from the accounting storage, for the dashboard and `flurm`.
 
-use flurm_ctld::dashboard::Period;
-use flurm_ctld::goodput::{self, History, Query};
+use flurm_query::dashboard::Period;
+use flurm_query::goodput::{self, History, Query};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::dbd::{JobCond, JobRecord};
 

@@ -11,8 +11,8 @@ mod rpc;
 pub(super) mod sign_in;
 pub(super) mod storage;
 
-use flurm_ctld::inspect::{ErrorKind, NodeMap, QueryError, Reply, node_gpus};
 use flurm_model::{Cluster, Storage};
+use flurm_query::inspect::{ErrorKind, NodeMap, QueryError, Reply, node_gpus};
 use flurm_rt::{Clock, Env};
 use http::{StatusCode, header};
 use serde_json::json;
@@ -47,6 +47,7 @@ pub(crate) async fn serve<E: Env>(controller: &Controller<E>, request: Request) 
         // The same as `/events`, so that a reverse proxy need expose only one prefix.
         Some("events") => events::sse::respond(controller, request).await,
         Some("sign-in") => Box::pin(sign_in::redeem(controller, &request)).await,
+        Some("sign-out") => Box::pin(sign_in::sign_out(controller, &request)).await,
         Some(resource) => query(controller, resource, &request).await.unwrap_or_else(|error| error),
     }
 }
@@ -97,7 +98,7 @@ async fn answer<E: Env>(
         Resource::Reservations => rpc::reservations(controller, caller).await?,
         Resource::Licenses => rpc::licenses(controller, caller).await?,
         Resource::Qos => {
-            let rows = flurm_ctld::dashboard::qos(&controller.cluster());
+            let rows = flurm_query::dashboard::qos(&controller.cluster());
             Response::json(StatusCode::OK, &json!({ "rows": rows }))
         }
         Resource::Action(action) => rpc::act(controller, caller, request, action).await,

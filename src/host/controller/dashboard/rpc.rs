@@ -1,7 +1,7 @@
 //! The listings and actions that are one RPC each, made as the viewer.
 
-use flurm_ctld::dashboard::{self, Action, ActionError};
-use flurm_ctld::inspect::{ErrorKind, QueryError};
+use flurm_query::dashboard::{self, Action, ActionError};
+use flurm_query::inspect::{ErrorKind, QueryError};
 use flurm_rt::Env;
 use flurm_wire::Message;
 use http::StatusCode;

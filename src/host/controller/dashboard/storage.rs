@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use flurm_base::slurm::private_data;
 use flurm_ctld::accounting::storage_port;
-use flurm_ctld::dashboard::{self, FinishedJobs, Period, UsagePoint, WaitPoint};
-use flurm_ctld::inspect::{ErrorKind, QueryError};
-use flurm_ctld::{goodput, own_job};
 use flurm_model::Storage;
+use flurm_query::dashboard::{self, FinishedJobs, Period, UsagePoint, WaitPoint};
+use flurm_query::inspect::{ErrorKind, QueryError};
+use flurm_query::{goodput, own_job};
 use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
 use flurm_wire::dbd::{Cluster, GetConfig, JobCond, JobRecord, Tres, Usage};
 use flurm_wire::{DbdMessage, Errno, Release, UnixTime};
@@ -71,6 +71,15 @@ pub(in crate::controller) async fn job_records<E: Env>(
     let read =
         |mut client| async move { Ok((jobs(&mut client, query).await?, tres(&mut client).await?)) };
     with_client(controller, read).await
+}
+
+/// The records of this cluster that `query` selects, whoever owns them.
+pub(in crate::controller) async fn selected_jobs<E: Env>(
+    controller: &Controller<E>,
+    query: JobCond,
+) -> Result<Vec<JobRecord>, QueryError> {
+    let query = JobCond { cluster_list: Some(vec![cluster_name(controller)]), ..query };
+    with_client(controller, |mut client| async move { jobs(&mut client, query).await }).await
 }
 
 /// Runs one query at a time.

@@ -1,6 +1,6 @@
 //! Serves the event stream: to `flurm events` by long polling, and as server-sent events.
 //!
-//! Any controller with a quorum serves it from its own [`flurm_ctld::events::EventLog`]. A reader
+//! Any controller with a quorum serves it from its own [`flurm_query::events::EventLog`]. A reader
 //! owns only a cursor and one page, so a slow one holds nothing up; its cursor expires instead.
 
 mod readers;
@@ -9,7 +9,7 @@ mod subscription;
 
 use std::time::Duration;
 
-use flurm_ctld::events::EventsError;
+use flurm_query::events::EventsError;
 use flurm_rt::{Env, Net};
 
 use crate::admin::events::{Mode, POLL_WAIT, Page, Poll};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
 use flurm_base::sync::Mutex;
-use flurm_ctld::events::EventsError;
+use flurm_query::events::EventsError;
 
 /// Readers of one controller.
 const READERS_MAX: usize = 256;

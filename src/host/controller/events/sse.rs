@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flurm_base::Span;
-use flurm_ctld::events::{EventsError, Filter, Since};
+use flurm_query::events::{EventsError, Filter, Since};
 use flurm_rt::{Clock, Env};
 use futures_util::{StreamExt, stream};
 use http::{HeaderName, StatusCode};

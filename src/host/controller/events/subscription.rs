@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_ctld::Identity;
-use flurm_ctld::events::{Batch, EventsError, Filter, Reader, Selection, Since};
+use flurm_query::events::{Batch, EventsError, Filter, Reader, Selection, Since};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use super::readers::Permit;
@@ -81,7 +81,7 @@ impl<E: Env> Subscription<E> {
         self.user = match &caller.user {
             _ if !needs_groups => None,
             Some(user) => Some((user.name.clone(), user.groups.clone())),
-            None => match controller.setup().users().user_by_id(uid).await {
+            None => match controller.setup().users().current_user(uid).await {
                 Ok(user) => user.map(|user| (user.name, user.groups)),
                 Err(error) => {
                     return Err(unavailable(&format!("could not look up uid {uid}: {error}")));

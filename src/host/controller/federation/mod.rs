@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
 use flurm_base::{JobId, Span};
-use flurm_model::{Cluster, Command, Exchange, FederationAct, Position, Reply, Storage};
+use flurm_model::{Cluster, Exchange, FederationAct, Operation, Position, Reply, Storage};
 use flurm_rt::{Clock, Env};
 
 use self::error::LinkError;
@@ -95,7 +95,7 @@ async fn commit<E: Env>(
     act: FederationAct,
 ) -> Result<Reply, ProposeFailure> {
     let at = controller.env().clock().wall();
-    controller.propose(&Command::OfFederation { at, act: Box::new(act) }).await
+    controller.propose(&Operation::OfFederation { act: Box::new(act) }.at(at)).await
 }
 
 /// The message for `peer`, which has applied this cluster's records up to `position`.

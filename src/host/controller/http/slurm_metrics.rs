@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use flurm_conf::Conf;
-use flurm_ctld::metrics::{Endpoint, MetricsAccess, Scrape, Sources};
+use flurm_query::metrics::{Endpoint, MetricsAccess, Scrape, Sources};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use http::StatusCode;
 
@@ -71,7 +71,7 @@ pub(super) async fn authorize<E: Env>(
     if setup.auth().is_slurm_user(uid) {
         return Ok(());
     }
-    match setup.users().user_by_id(uid).await {
+    match setup.users().current_user(uid).await {
         Ok(Some(user)) if access.lists(&user.name) => Ok(()),
         Ok(_) => Err(Response::text(
             StatusCode::FORBIDDEN,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::Span;
 use flurm_base::codec;
-use flurm_ctld::inspect::{ControllerRow, Controllers, Query};
+use flurm_query::inspect::{ControllerRow, Controllers, Query};
 use flurm_raft::Status;
 use flurm_rt::Env;
 use futures_util::future::{join, join_all};

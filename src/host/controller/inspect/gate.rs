@@ -1,7 +1,7 @@
 //! Limits the load that queries put on a controller.
 
 use flurm_base::Span;
-use flurm_ctld::inspect::Resource;
+use flurm_query::inspect::Resource;
 use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
 use flurm_wire::Release;
 

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use flurm_base::panics::Panic;
-use flurm_ctld::events::EventLog;
-use flurm_ctld::inspect::{
+use flurm_model::Cluster;
+use flurm_query::events::EventLog;
+use flurm_query::inspect::{
     Caller, ErrorKind, Query, QueryError, Reply, Resource, Session, SharedState,
 };
-use flurm_model::Cluster;
 use flurm_rt::{Clock, Env};
-use futures_util::future::join_all;
 
 use super::blocking::{self, Timer, block_on};
 use super::lookup_failed;
@@ -64,20 +63,15 @@ pub(super) async fn answer<E: Env>(
     blocking::run::<E, _>(work).await.unwrap_or_else(|panic| Err(internal_error(panic)))
 }
 
-/// Resolves the sender's groups if `AllowGroups` needs them. A gid without a name matches nothing.
+/// Resolves the sender's groups if `AllowGroups` needs them.
 async fn group_names<E: Env>(
     controller: &Controller<E>,
     sender: &Forwarded,
 ) -> Result<Vec<String>, QueryError> {
     let is_needed = super::needs_groups(controller, sender.uid);
     let Some((_, gids)) = sender.user.as_ref().filter(|_| is_needed) else { return Ok(Vec::new()) };
-    let users = controller.setup().users();
-    let lookups: Vec<_> = gids.iter().map(|gid| users.group_name(*gid)).collect();
-    let mut names = Vec::new();
-    for (found, gid) in join_all(lookups).await.into_iter().zip(gids) {
-        names.extend(found.map_err(|error| lookup_failed("gid", *gid, &error))?);
-    }
-    Ok(names)
+    let found = crate::controller::leader::owners::allowed_groups(controller, gids).await;
+    found.map_err(|error| lookup_failed("the groups of uid", sender.uid, &error))
 }
 
 fn internal_error(panic: Panic) -> QueryError {

@@ -1,4 +1,4 @@
-//! Answers the read-only queries of [`flurm_ctld::inspect`], for `flurm console` and the dashboard.
+//! Answers the read-only queries of [`flurm_query::inspect`], for `flurm console` and the dashboard.
 //!
 //! Any controller takes a query and forwards it to the leader, which alone has the backfill plan.
 
@@ -13,7 +13,7 @@ use std::time::Duration;
 use flurm_base::Span;
 use flurm_base::codec;
 use flurm_ctld::explain::Forecasts;
-use flurm_ctld::inspect::{Caller, ErrorKind, Query, QueryError, Reply};
+use flurm_query::inspect::{Caller, ErrorKind, Query, QueryError, Reply};
 use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use serde::Serialize;
@@ -128,7 +128,7 @@ async fn user_of<E: Env>(
         return Ok(Some((user.name.clone(), user.groups.clone())));
     }
     let uid = caller.identity.uid;
-    match controller.setup().users().user_by_id(uid).await {
+    match controller.setup().users().current_user(uid).await {
         Ok(user) => Ok(user.map(|user| (user.name, user.groups))),
         Err(error) if needs_groups(controller, uid) => Err(lookup_failed("uid", uid, &error)),
         Err(_) => Ok(None),

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use flurm_base::Span;
 use flurm_base::sync::Mutex;
 use flurm_ctld::{SuspendOrder, UnsignedLaunch, UnsignedPrepare};
-use flurm_model::{Cluster, Command, EndCause, NodeName, Order};
+use flurm_model::{Cluster, EndCause, NodeName, Operation, Order};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, Select2};
 use flurm_wire::records::{Credential, CredentialBody};
 use flurm_wire::{Errno, Message, Release};
@@ -306,7 +306,8 @@ async fn suspend<E: Env>(
         Errno::SLURM_SUCCESS => {
             let SuspendOrder { job, attempt, sequence, .. } = order;
             let (at, node) = (controller.env().clock().wall(), node.clone());
-            commit(controller, &Command::SuspensionTold { at, job, attempt, node, sequence }).await
+            commit(controller, &Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at))
+                .await
         }
         errno => Err(OrderError::Refused(errno)),
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::sync::Mutex;
 use flurm_base::{AttemptId, JobId, Span};
-use flurm_model::{AsyncChange, Cluster, Command, NodeName, StepLaunch, Subscriber};
+use flurm_model::{AsyncChange, Cluster, NodeName, Operation, StepLaunch, Subscriber};
 use flurm_rt::{AsyncRuntime, Clock, Env, ExitStatus};
 use flurm_wire::{Errno, Message, Release};
 use futures_util::future::join_all;
@@ -102,7 +102,8 @@ async fn propose<E: Env>(
     controller: &Controller<E>,
     change: AsyncChange,
 ) -> Result<(), OrderError> {
-    commit(controller, &change.command(controller.env().clock().wall())).await
+    commit(controller, &Operation::OfAsyncSteps { change }.at(controller.env().clock().wall()))
+        .await
 }
 
 async fn start_queued<E: Env>(controller: Controller<E>) {
@@ -177,13 +178,17 @@ async fn launch<E: Env>(
             tracing::warn!(target: AGENT, job = job.0, "{node} refused step {number}: {errno}");
             let (at, step) = (controller.env().clock().wall(), number);
             let (range, status) = ((index, index), ExitStatus::exited(1).0);
-            let kill = Command::SignalStep { at, job, step, signal: SIGKILL, flags: 0 };
+            let kill =
+                Operation::SignalStep { job, step, signal: SIGKILL, flags: 0, killer: None }.at(at);
             // The kill names no attempt. It comes first, because an ended part is not launched again.
             if current(&controller, term, job, attempt, |_, _| ())?.is_some() {
                 commit(&controller, &kill).await?;
             }
-            commit(&controller, &Command::StepPartEnded { at, job, attempt, step, range, status })
-                .await
+            commit(
+                &controller,
+                &Operation::StepPartEnded { job, attempt, step, range, status, usage: None }.at(at),
+            )
+            .await
         }
     };
     fan_out::<E, _, _>(NODES_MAX, nodes, call).await.into_iter().collect()

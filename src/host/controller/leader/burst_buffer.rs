@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use flurm_base::JobId;
-use flurm_model::{BurstAct, BurstPool, Command};
+use flurm_model::{BurstAct, BurstPool, Command, Operation};
 use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Fs, Proc, Standard};
 use flurm_wire::Message;
 use tokio::io::AsyncReadExt;
@@ -114,7 +114,7 @@ pub(crate) async fn work<E: Env>(
     }
     let at = controller.env().clock().wall();
     let act = Box::new(BurstAct::Done { turn, error, environment });
-    commit(controller, &Command::OfBurst { at, job, act }).await
+    commit(controller, &Operation::OfBurst { job, act }.at(at)).await
 }
 
 /// Calls `slurm_bb_job_process` for a submission with a burst buffer. Returns the refusal, if any.
@@ -122,7 +122,7 @@ pub(crate) async fn validate<E: Env>(
     controller: &Controller<E>,
     command: &Command,
 ) -> Option<Message> {
-    let Command::Submit { spec, .. } = command else { return None };
+    let Operation::Submit { spec, .. } = &command.operation else { return None };
     spec.requests.burst_buffer.as_ref()?;
     let mut random = [0; 8];
     controller.env().random(&mut random);

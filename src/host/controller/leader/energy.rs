@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use flurm_base::Span;
-use flurm_model::{Cluster, Command, NodeBase, NodeName, PowerUse};
+use flurm_model::{Cluster, NodeBase, NodeName, Operation, PowerUse};
 use flurm_rt::{Clock, Env};
 use flurm_wire::Message;
 
@@ -62,7 +62,7 @@ async fn poll_all<E: Env>(controller: &Controller<E>, term: u64) {
         }
         let readings = readings.to_vec();
         let at = controller.env().clock().wall();
-        if let Err(error) = controller.propose(&Command::EnergyUsed { at, readings }).await {
+        if let Err(error) = controller.propose(&Operation::EnergyUsed { readings }.at(at)).await {
             tracing::debug!("could not commit node energy readings: {error}");
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Command, FenceKind, NodeName};
+use flurm_model::{Cluster, FenceKind, NodeName, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use super::error::LeaderError;
@@ -150,5 +150,5 @@ pub(crate) async fn record<E: Env>(
     fence: FenceKind,
 ) -> Result<(), OrderError> {
     let at = controller.env().clock().wall();
-    commit(controller, &Command::NodeFenced { at, node, since, fence }).await
+    commit(controller, &Operation::NodeFenced { node, since, fence }.at(at)).await
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use flurm_base::sync::Mutex;
 use flurm_base::{JobId, Span};
 use flurm_ctld::idle_gpus::{Monitor, NodeReport, nodes_to_poll};
-use flurm_model::{CLUSTER_VERSION_DETAILS, Cluster, IdleGpus};
+use flurm_model::{Cluster, IdleGpus};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::StepId;
 use flurm_wire::messages::JobNotify;
@@ -36,7 +36,7 @@ pub(super) struct IdleGpuTask(bool);
 impl IdleGpuTask {
     /// Starts the policy once one is configured.
     pub(super) fn poll<E: Env>(&mut self, controller: &Controller<E>, term: u64) {
-        if !self.0 && !controller.setup().files().details.idle_gpu_policies.is_empty() {
+        if !self.0 && !controller.setup().files().flurm.idle_gpu_policies.is_empty() {
             self.0 = true;
             detach::<E>(run(controller.clone(), term));
         }
@@ -45,16 +45,9 @@ impl IdleGpuTask {
 
 async fn run<E: Env>(controller: Controller<E>, term: u64) {
     let monitor = Arc::new(Mutex::new(Monitor::default()));
-    let check =
-        || controller.locked().cluster().require_version(CLUSTER_VERSION_DETAILS, "IdleGpuPolicy");
-    if let Err(refusal) = check() {
-        tracing::warn!("{}", refusal.text);
-    }
     while controller.leading() == Some(term) {
-        if check().is_ok() {
-            review(&controller, term, &monitor).await;
-        }
-        let policies = controller.setup().files().details.clone();
+        review(&controller, term, &monitor).await;
+        let policies = controller.setup().files().flurm.clone();
         let shortest = policies.idle_gpu_policies.iter().map(|policy| policy.idle_time).min();
         let interval =
             shortest.map_or(INTERVAL.1, |time| Span(time.0 / 4).clamp(INTERVAL.0, INTERVAL.1));
@@ -68,7 +61,7 @@ async fn review<E: Env>(
     term: u64,
     monitor: &Arc<Mutex<Monitor>>,
 ) -> Option<()> {
-    let (clock, details) = (controller.env().clock(), controller.setup().files().details.clone());
+    let (clock, flurm) = (controller.env().clock(), controller.setup().files().flurm.clone());
     let nodes = scan(controller, Cluster::holding_count, nodes_to_poll).await?;
     let polled = clock.monotonic();
     let poll = |node| {
@@ -82,7 +75,7 @@ async fn review<E: Env>(
     let reports = fan_out::<E, _, _>(POLLS_MAX, nodes, poll).await;
     let reports: BTreeMap<_, _> = reports.into_iter().flatten().collect();
     let (times, shared, policies) =
-        ((clock.wall(), polled), Arc::clone(monitor), Arc::clone(&details));
+        ((clock.wall(), polled), Arc::clone(monitor), Arc::clone(&flurm));
     let decide = move |cluster: &Cluster| {
         shared.lock().review(cluster, &policies.idle_gpu_policies, &reports, times)
     };
@@ -93,8 +86,7 @@ async fn review<E: Env>(
         controller.propose(command).await.ok()?;
     }
     let shared = Arc::clone(monitor);
-    let select =
-        move |cluster: &Cluster| shared.lock().warnings(cluster, &details.idle_gpu_policies);
+    let select = move |cluster: &Cluster| shared.lock().warnings(cluster, &flurm.idle_gpu_policies);
     let warnings = scan(controller, Cluster::holding_count, select).await?;
     let send = |(job, finding)| warn(controller.clone(), job, finding);
     for (job, finding) in fan_out::<E, _, _>(WARNINGS_MAX, warnings, send).await {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{Command, JobProgram};
+use flurm_model::{JobProgram, Operation};
 use flurm_rt::{Clock, Env};
 
 use crate::controller::orders::{OrderError, commit};
@@ -72,7 +72,7 @@ pub(crate) async fn run<E: Env>(
         return Err(OrderError::Obsolete);
     }
     let at = controller.env().clock().wall();
-    commit(controller, &Command::ProgramRan { at, job, attempt, program, failed }).await
+    commit(controller, &Operation::ProgramRan { job, attempt, program, failed }.at(at)).await
 }
 
 /// Returns the entry `SLURM_JOB_GROUP`, with the ID of a group that has no name.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, planted};
-use flurm_model::{ClusterAct, Command, LeaseHolder, LeaseTerms, NodeAllocationState, NodeName};
+use flurm_model::{ClusterAct, LeaseHolder, LeaseTerms, NodeAllocationState, NodeName, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::Message;
 use flurm_wire::launch_fields::{lease_entry, lease_of};
@@ -101,7 +101,7 @@ pub(super) async fn resolve_witnesses<E: Env>(
 }
 
 async fn act<E: Env>(controller: &Controller<E>, act: ClusterAct) -> Result<(), OrderError> {
-    commit(controller, &Command::OfCluster { at: controller.env().clock().wall(), act }).await
+    commit(controller, &Operation::OfCluster { act }.at(controller.env().clock().wall())).await
 }
 
 impl<'a, E: Env> LeaseCheck<'a, E> {
@@ -144,7 +144,7 @@ impl<'a, E: Env> LeaseCheck<'a, E> {
             controller.locked().cluster().node(&holder.node).is_some_and(|it| it.is_responding());
         if is_silent && responds {
             let (at, node) = (controller.env().clock().wall(), holder.node.clone());
-            commit(controller, &Command::NodeNotResponding { at, node }).await?;
+            commit(controller, &Operation::NodeNotResponding { node }.at(at)).await?;
         }
         if runs {
             let ago = granted.map(|(at, _)| (now - at).as_secs()).unwrap_or_default();

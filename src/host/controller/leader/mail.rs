@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use flurm_base::{JobId, Time};
 use flurm_ctld::MailProgCall;
-use flurm_model::Command;
+use flurm_model::Operation;
 use flurm_rt::{Clock, Env};
 
 use crate::controller::leader::job_programs::group_variable;
@@ -31,7 +31,7 @@ pub(crate) async fn send<E: Env>(
         run_program(controller, (job, gid), written, envelope).await;
     }
     let at = controller.env().clock().wall();
-    commit(controller, &Command::MailSent { at, job, kind, written }).await
+    commit(controller, &Operation::MailSent { job, kind, written }.at(at)).await
 }
 
 /// Runs `MailProg` for a job with this GID. As in Slurm, a failure is logged and not retried.

@@ -17,6 +17,7 @@ pub(crate) mod job_programs;
 pub(crate) mod leases;
 pub(crate) mod mail;
 pub(crate) mod node_ping;
+pub(crate) mod owners;
 pub(crate) mod peer_liveness;
 pub(crate) mod power;
 mod priorities;
@@ -43,7 +44,9 @@ use crate::controller::leader::timers::Timers;
 use crate::controller::members::{MembershipReconciler, ReloadCause};
 use crate::controller::once::Attempt;
 use crate::controller::state::Controller;
-use crate::controller::{accounting, admin, digest, handover, job_counters, reconfigure, restart};
+use crate::controller::{
+    accounting, admin, digest, handover, job_counters, legacy, reconfigure, restart,
+};
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
 
@@ -118,12 +121,13 @@ fn run_primary_program<E: Env>(controller: &Controller<E>, key: &'static str, te
 }
 
 async fn lead<E: Env>(controller: &Controller<E>, term: u64, backlog: Option<Backlog>) {
-    if !configure_first(controller, term).await {
+    if !configure_first(controller, term).await || !legacy::finalize(controller, term).await {
         return;
     }
     agent::begin(controller, term).await;
     detach::<E>(restart::run(controller.clone(), term));
     detach::<E>(uids::run(controller.clone(), term));
+    detach::<E>(owners::run(controller.clone(), term));
     detach::<E>(fitness::run(controller.clone(), term));
     node_ping::begin(controller, term);
     detach::<E>(fencing::run(controller.clone(), term));

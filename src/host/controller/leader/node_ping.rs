@@ -11,7 +11,7 @@ use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, planted};
 use flurm_ctld::NodeLiveness;
-use flurm_model::{Cluster, Command, Node, NodeBase, NodeName};
+use flurm_model::{Cluster, Command, Node, NodeBase, NodeName, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::Message;
 use flurm_wire::messages::PingSlurmd;
@@ -222,7 +222,7 @@ impl<E: Env> Pinger<E> {
         let (cpu_load, free_memory_mb) = (Some(ping.cpu_load), Some(ping.free_mem));
         let has_changed = !known.is_responding() || before != Some((cpu_load, free_memory_mb));
         let at = self.controller.env().clock().wall();
-        has_changed.then_some(Command::NodeResponding { at, node, cpu_load, free_memory_mb })
+        has_changed.then_some(Operation::NodeResponding { node, cpu_load, free_memory_mb }.at(at))
     }
 
     /// Records a failed ping that started at `began`. Returns the command that marks the node

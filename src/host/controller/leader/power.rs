@@ -12,7 +12,7 @@ use std::time::Duration;
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time, hostlist};
 use flurm_conf::Conf;
-use flurm_model::{Cluster, Command, FenceKind, NodeName, PowerProgram};
+use flurm_model::{Cluster, Command, FenceKind, NodeName, Operation, PowerProgram};
 use flurm_rt::{Clock, Env, Fs};
 use flurm_wire::{Errno, Message};
 
@@ -48,7 +48,7 @@ impl Drop for Run<'_> {
 
 /// Logs a power transition that is about to be proposed; ignores other commands.
 pub(crate) fn log(command: &Command) {
-    if let Command::Power { step, nodes, .. } = command {
+    if let Operation::Power { step, nodes, .. } = &command.operation {
         tracing::info!(target: POWER, "{step:?}: {}", hostlist::compress(nodes.iter().map(NodeName::as_str)));
     }
 }
@@ -62,7 +62,7 @@ pub(super) async fn run<E: Env>(
     nodes: &[NodeName],
 ) -> Result<(), OrderError> {
     let clock = controller.env().clock();
-    let done = |nodes| Command::PowerTold { at: clock.wall(), program, since, nodes };
+    let done = |nodes| Operation::PowerProgramRan { program, since, nodes }.at(clock.wall());
     let conf = controller.setup().conf();
     let options = flurm_conf::Parameters(conf.text("SlurmctldParameters").to_owned());
     if program == PowerProgram::Reboot && !options.has("reboot_from_controller") {

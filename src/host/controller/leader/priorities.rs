@@ -1,7 +1,7 @@
 //! Raises the stored priorities once per `PriorityCalcPeriod`, for `PriorityFlags=INCR_ONLY`.
 
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, ClusterAct, Command};
+use flurm_model::{Cluster, ClusterAct, Command, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use crate::controller::bulk::propose_all;
@@ -38,6 +38,6 @@ async fn raise<E: Env>(controller: &Controller<E>, term: u64) -> Option<()> {
     let find = move |cluster: &Cluster| cluster.priorities_to_raise(at);
     let jobs = scan(controller, Cluster::jobs_count, find).await?;
     let acts = jobs.chunks(COMMAND_JOBS_MAX).map(|jobs| ClusterAct::RaisePriorities(jobs.into()));
-    let commands: Vec<Command> = acts.map(|act| Command::OfCluster { at, act }).collect();
+    let commands: Vec<Command> = acts.map(|act| Operation::OfCluster { act }.at(at)).collect();
     propose_all(controller, term, commands).await.ok().map(drop)
 }

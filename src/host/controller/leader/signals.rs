@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flurm_base::sync::Mutex;
-use flurm_base::{AttemptId, JobId};
-use flurm_model::{CLUSTER_VERSION_FAULTS, Cluster, Command, NodeName, Order, SignalRequest, Step};
-use flurm_rt::Env;
+use flurm_base::{AttemptId, JobId, Time};
+use flurm_model::{Cluster, Command, NodeName, Operation, Order, SignalRequest, Step};
+use flurm_rt::{Clock, Env};
 use flurm_wire::messages::SignalTasks;
 use flurm_wire::{BATCH_STEP, Errno, Message, StepId};
 
@@ -51,11 +51,11 @@ impl Signal {
         }
     }
 
-    fn confirmation(self) -> Command {
+    fn confirmation(self, at: Time) -> Command {
         let Self { job, attempt, step, sequence, .. } = self;
         match step {
-            None => Command::SignalDelivered { job, attempt, sequence },
-            Some(step) => Command::StepSignalDelivered { job, attempt, step, sequence },
+            None => Operation::SignalDelivered { job, attempt, sequence }.at(at),
+            Some(step) => Operation::StepSignalDelivered { job, attempt, step, sequence }.at(at),
         }
     }
 
@@ -77,7 +77,6 @@ impl Signal {
         let mut message = SignalTasks { step_id, flags: self.flags, signal: self.number };
         // SIGKILL is idempotent, and its reply must tell whether the step exists now.
         if self.number != SIGKILL
-            && cluster.version() >= CLUSTER_VERSION_FAULTS
             && flurm_ctld::slurmd::release_on(cluster, node).is_none()
             && let Some(request) = self.request(cluster)
         {
@@ -144,7 +143,11 @@ impl Signals {
             let mut all = self.0.lock();
             is_last = all.get_mut(&signal).is_some_and(|left| left.remove(node) && left.is_empty());
         }
-        if is_last { commit(controller, &signal.confirmation()).await } else { Ok(()) }
+        if is_last {
+            commit(controller, &signal.confirmation(controller.env().clock().wall())).await
+        } else {
+            Ok(())
+        }
     }
 
     fn awaits(&self, signal: Signal, node: &NodeName) -> bool {

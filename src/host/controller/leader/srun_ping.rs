@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span, Time};
-use flurm_model::JobFlags;
-use flurm_model::{AllocClient, Cluster, Command, Job, JobBase};
+use flurm_model::{AllocClient, Cluster, Job, JobBase};
+use flurm_model::{JobFlags, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::messages::SrunTimeout;
 use flurm_wire::{Message, Release, StepId, UnixTime};
@@ -143,7 +143,7 @@ async fn end_inactive<E: Env>(
     let mut silent = Vec::new();
     for ((job, attempt), _) in last_seen.iter().filter(|(_, last)| **last + limit <= now) {
         tracing::info!(job = job.0, "InactiveLimit reached; ending the allocation");
-        silent.push(Command::ClientSilent { at, job: *job, attempt: *attempt });
+        silent.push(Operation::ClientSilent { job: *job, attempt: *attempt }.at(at));
     }
     if let Err(error) = propose_all(controller, term, silent).await {
         tracing::debug!("could not end the inactive allocations: {error}");

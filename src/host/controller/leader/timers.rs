@@ -7,7 +7,9 @@
 
 use flurm_base::knob::Knob;
 use flurm_base::{AttemptId, JobId, Span, Time};
-use flurm_model::{Actor, BurstAct, Cluster, Command, NodeChanges, NodeStateChange, TriggerAct};
+use flurm_model::{
+    Actor, BurstAct, Cluster, Command, NodeChanges, NodeStateChange, Operation, TriggerAct,
+};
 use flurm_rt::{Clock, Env};
 
 use crate::controller::bulk::propose_all;
@@ -108,7 +110,7 @@ impl Timers {
         super::trigger::record_leader(controller).await?;
         if controller.locked().cluster().triggers_miss_silence(&silent) {
             let (at, act) = (controller.env().clock().wall(), Box::new(TriggerAct::Silent(silent)));
-            controller.propose(&Command::OfTriggers { at, act }).await?;
+            controller.propose(&Operation::OfTriggers { act }.at(at)).await?;
         }
         Ok(())
     }
@@ -120,7 +122,7 @@ impl Timers {
         }
         let (at, next) = (clock.wall(), controller.locked().cluster().purge_next());
         if next.is_some_and(|next| next <= at) {
-            controller.propose(&Command::Purge { at }).await?;
+            controller.propose(&Operation::Purge.at(at)).await?;
         }
         let (least, most) = PURGE_INTERVAL;
         let interval = next.map_or(least, |next| next.since(at).clamp(least, most));
@@ -141,7 +143,7 @@ impl Timers {
         let at = clock.wall();
         let review = move |cluster: &Cluster| cluster.review_limits(at);
         if let Some(act) = scan(controller, Cluster::jobs_count, review).await.flatten() {
-            controller.propose(&Command::OfAssociations { at, act: Box::new(act) }).await?;
+            controller.propose(&Operation::OfAssociations { act: Box::new(act) }.at(at)).await?;
         }
         Ok(())
     }
@@ -156,20 +158,21 @@ fn due_by_index(cluster: &Cluster, at: Time, began: Time) -> Vec<Command> {
     };
     let limits = cluster.time_limits_reached(at).filter(is_remembered).take(most);
     let mut due: Vec<Command> =
-        limits.map(|(job, attempt)| Command::TimeLimitReached { at, job, attempt }).collect();
+        limits.map(|(job, attempt)| Operation::TimeLimitReached { job, attempt }.at(at)).collect();
 
     let marks = cluster.marks_passed(at).take(most);
-    due.extend(marks.map(|(job, attempt)| Command::MarkPassed { at, job, attempt }));
+    due.extend(marks.map(|(job, attempt)| Operation::MarkPassed { job, attempt }.at(at)));
     let steps = cluster.step_limits_reached(at).into_iter();
-    due.extend(steps.map(|(job, attempt, step)| Command::StepTimeLimitReached {
-        at,
-        job,
-        attempt,
-        step,
-    }));
+    due.extend(
+        steps.map(|(job, attempt, step)| {
+            Operation::StepTimeLimitReached { job, attempt, step }.at(at)
+        }),
+    );
     let warnings = cluster.warnings_due(at).take(most);
-    due.extend(warnings.map(|(job, attempt)| Command::Warn { at, job, attempt }));
-    due.extend(cluster.has_deferred_dependencies().then_some(Command::EvaluateDependencies { at }));
+    due.extend(warnings.map(|(job, attempt)| Operation::Warn { job, attempt }.at(at)));
+    due.extend(
+        cluster.has_deferred_dependencies().then_some(Operation::EvaluateDependencies.at(at)),
+    );
     due
 }
 
@@ -179,21 +182,21 @@ fn due_by_scan(cluster: &Cluster, at: Time) -> (Vec<Command>, Option<Time>) {
         let by = Actor { uid: 0, privileged: true };
         let state = Some(NodeStateChange::ResumeDue);
         let changes = Box::new(NodeChanges { state, ..NodeChanges::default() });
-        Command::UpdateNode { at, node, by, changes }
+        Operation::UpdateNode { node, by, changes }.at(at)
     };
     let mut due: Vec<Command> = cluster.nodes_to_resume(at).into_iter().map(resume).collect();
     let over = cluster.reservations_over(at);
     let mut to_evaluate = cluster.reservations_to_judge(at);
     to_evaluate.retain(|name| !over.contains(name));
-    due.extend(over.into_iter().map(|name| Command::ReservationOver { at, name }));
-    due.extend(to_evaluate.into_iter().map(|name| Command::JudgeReservation { at, name }));
-    let stage_in = |job| Command::OfBurst { at, job, act: Box::new(BurstAct::Begin) };
+    due.extend(over.into_iter().map(|name| Operation::ReservationOver { name }.at(at)));
+    due.extend(to_evaluate.into_iter().map(|name| Operation::EvaluateReservation { name }.at(at)));
+    let stage_in = |job| Operation::OfBurst { job, act: Box::new(BurstAct::Begin) }.at(at);
     due.extend(cluster.bursts_to_begin(at).into_iter().map(stage_in));
     let trigger = cluster.trigger_next();
     if trigger.is_some_and(|next| next <= at) {
-        due.push(Command::OfTriggers { at, act: Box::new(TriggerAct::Judge) });
+        due.push(Operation::OfTriggers { act: Box::new(TriggerAct::Judge) }.at(at));
     }
     let steps = cluster.power_due(at).into_iter();
-    due.extend(steps.map(|(step, nodes)| Command::Power { at, step, nodes }));
+    due.extend(steps.map(|(step, nodes)| Operation::Power { step, nodes }.at(at)));
     (due, trigger.into_iter().chain(cluster.node_resume_next()).min())
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use flurm_model::{Command, TriggerAct};
+use flurm_model::{Operation, TriggerAct};
 use flurm_rt::{AsyncRuntime, Child, Clock, Container, Env, Proc, Spawn, User};
 
 use super::error::LeaderError;
@@ -25,7 +25,7 @@ pub(crate) async fn record_leader<E: Env>(
     let leader = u32::try_from(controller.position()).unwrap_or(u32::MAX);
     if controller.locked().cluster().triggers_miss_leader(leader) {
         let (at, act) = (controller.env().clock().wall(), Box::new(TriggerAct::Leads(leader)));
-        controller.propose(&Command::OfTriggers { at, act }).await?;
+        controller.propose(&Operation::OfTriggers { act }.at(at)).await?;
     }
     Ok(())
 }
@@ -41,7 +41,7 @@ pub(crate) async fn run<E: Env>(controller: &Controller<E>, run: u32) -> Result<
     }
     let at = controller.env().clock().wall();
     let ran = Box::new(TriggerAct::Ran(run));
-    commit(controller, &Command::OfTriggers { at, act: ran }).await
+    commit(controller, &Operation::OfTriggers { act: ran }.at(at)).await
 }
 
 async fn start<E: Env>(
@@ -50,7 +50,7 @@ async fn start<E: Env>(
     call: flurm_ctld::TriggerCall,
 ) -> Result<(), LeaderError> {
     let flurm_ctld::TriggerCall { program, argv, uid, gid } = call;
-    let user = controller.setup().users().user_by_id(uid).await;
+    let user = controller.setup().users().current_user(uid).await;
     let user = user.map_err(|source| LeaderError::UserLookup { uid, source })?;
     let user = user.ok_or(LeaderError::UnknownUser(uid))?;
     let gid = if gid == flurm_model::OWN_GROUP { user.gid } else { gid };

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use flurm_base::Span;
-use flurm_model::{Accounting, Command};
+use flurm_model::{Accounting, Operation};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use crate::controller::fan_out::fan_out;
@@ -141,7 +141,7 @@ async fn retry<E: Env>(controller: &Controller<E>, pending: &mut BTreeSet<String
     if !uids.is_empty() {
         flurm_base::sometimes!("a user was found by a later lookup");
         let at = controller.env().clock().wall();
-        if controller.propose(&Command::UsersFound { at, uids }).await.is_err() {
+        if controller.propose(&Operation::UsersFound { uids }.at(at)).await.is_err() {
             return;
         }
     }

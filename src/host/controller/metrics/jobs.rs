@@ -1,6 +1,6 @@
 //! Counts the job events of the log. Every controller counts the same ones while it runs.
 
-use flurm_model::{Command, Event, Job, JobBase};
+use flurm_model::{Event, Job, JobBase, Operation};
 
 use crate::controller::observers::AppliedEntry;
 use crate::metrics::{Durations, Page};
@@ -58,13 +58,13 @@ impl JobMetrics {
             return;
         }
         let cluster = entry.cluster;
-        match entry.command {
-            Command::LaunchConfirmed { at, job, .. } => {
+        match &entry.command.operation {
+            Operation::LaunchConfirmed { job, .. } => {
                 if let Some(start) = cluster.job(*job).and_then(|job| job.start) {
-                    self.launch.observe(at.since(start));
+                    self.launch.observe(entry.command.at.since(start));
                 }
             }
-            Command::LaunchFailed { .. } => self.launch_failures += 1,
+            Operation::LaunchFailed { .. } => self.launch_failures += 1,
             _ => {}
         }
         for event in entry.events {

@@ -39,7 +39,7 @@ impl<'a, E: Env> Attempt<'a, E> {
         sender: &Forwarded,
     ) -> Result<Self, ProposeFailure> {
         let mut attempt = Self::unkeyed(controller);
-        if let Some(key) = sender.key().filter(|_| super::is_enabled(controller)) {
+        if let Some(key) = sender.key() {
             let request = RequestId::new(sender.uid, key);
             if !controller.local().in_flight.lock().insert(request) {
                 return Err(ProposeFailure::Unknown);

@@ -9,7 +9,6 @@ mod plan;
 
 use flurm_base::RequestKey;
 use flurm_ctld::Refused;
-use flurm_model::CLUSTER_VERSION_FAULTS;
 use flurm_rt::Env;
 use flurm_wire::Message;
 
@@ -27,11 +26,6 @@ pub(crate) fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
     let mut key = [0; 16];
     controller.env().random(&mut key);
     RequestKey(key)
-}
-
-/// Whether the cluster version has receipts.
-pub(crate) fn is_enabled<E: Env>(controller: &Controller<E>) -> bool {
-    controller.locked().cluster().version() >= CLUSTER_VERSION_FAULTS
 }
 
 /// [`IN_DOUBT`] as a reply. A controller that gets it from the leader retries with the same key.

@@ -56,7 +56,7 @@ impl Plan<'_> {
 #[cfg(test)]
 mod tests {
     use flurm_base::{JobId, Time};
-    use flurm_model::{Actor, CLUSTER_VERSION_FAULTS};
+    use flurm_model::{Actor, Operation};
 
     use super::*;
 
@@ -73,10 +73,11 @@ mod tests {
     fn a_signal_to_many_jobs_takes_a_few_bytes_for_each() {
         let jobs: Vec<JobId> = (1_000_000..1_010_000).map(JobId).collect();
         let (at, by) = (Time(1 << 50), Actor { uid: 70_000, privileged: false });
-        let commands = jobs.iter().map(|&job| Command::Kill { at, job, by, signal: 10, flags: 1 });
+        let commands =
+            jobs.iter().map(|&job| Operation::Kill { job, by, signal: 10, flags: 1 }.at(at));
         let plan =
             Plan::Many { commands: commands.collect(), gather: Cow::Owned(Gather::Killed(jobs)) };
-        let bytes = plan.encode(CLUSTER_VERSION_FAULTS);
+        let bytes = plan.encode(21);
         assert!(bytes.len() < 12 * 10_000, "{}", bytes.len());
         assert!(Plan::decode(&bytes) == Some(plan));
     }

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_ctld::Identity;
-use flurm_ctld::inspect::{ErrorKind, QueryError};
-use flurm_ctld::own_job::OwnJob;
 use flurm_model::NodeName;
+use flurm_query::inspect::{ErrorKind, QueryError};
+use flurm_query::own_job::OwnJob;
 use flurm_rt::{AsyncRuntime, Env};
 use futures_util::future::join;
 use serde::de::DeserializeOwned;

@@ -2,25 +2,25 @@
 
 use std::time::Duration;
 
+use flurm_base::slurm::job_cond::{NO_STEPS, NO_TRUNCATION};
 use flurm_ctld::Identity;
-use flurm_ctld::inspect::{ErrorKind, QueryError};
-use flurm_ctld::own_job::OwnJob;
-use flurm_rt::Env;
+use flurm_model::Cluster;
+use flurm_query::inspect::{ErrorKind, QueryError};
+use flurm_query::own_job::OwnJob;
+use flurm_rt::{AsyncRuntime, Clock, Env};
+use flurm_wire::UnixTime;
+use flurm_wire::dbd::JobCond;
 
 use super::{query_node, with_job};
-use crate::admin::node::{FileChunk, FileQuery, NodeQuery, READ_MAX};
+use crate::admin::node::{Cursor, FileChunk, FileQuery, NodeQuery, READ_MAX};
 use crate::admin::user::{Output, OutputQuery};
+use crate::controller::dashboard::storage;
+use crate::controller::scan::scan;
 use crate::controller::state::Controller;
 
 const NODE_WAIT: Duration = READ_MAX.saturating_add(Duration::from_secs(2));
-
-/// The default is the start of any file.
-#[derive(Clone, Copy, Default)]
-struct Cursor {
-    attempt: u64,
-    inode: u64,
-    offset: u64,
-}
+/// How long the search for another writer waits for accounting.
+const STORAGE_WAIT: Duration = Duration::from_secs(3);
 
 impl Cursor {
     fn parse(text: &str) -> Option<Self> {
@@ -42,75 +42,109 @@ pub(crate) async fn output<E: Env>(
     caller: Identity,
     query: &OutputQuery,
 ) -> Result<Output, QueryError> {
-    with_job(controller, (caller, &query.id), |job| read(controller, job, query)).await
+    with_job(controller, (caller, &query.id), |job| read(controller, caller.uid, job, query)).await
 }
 
 async fn read<E: Env>(
     controller: &Controller<E>,
+    viewer: u32,
     job: OwnJob,
     query: &OutputQuery,
 ) -> Result<Output, QueryError> {
-    let invalid = |text: String| QueryError::new(ErrorKind::Invalid, text);
     if !job.is_batch {
-        return Err(invalid(format!(
-            "job {} has no batch script, and so no output file",
-            job.name_in_queue
-        )));
+        let id = job.name_in_queue;
+        return Err(invalid(format!("job {id} has no batch script, and so no output file")));
     }
-    let parse =
-        |text| Cursor::parse(text).ok_or_else(|| invalid("the cursor is malformed".to_owned()));
+    let parse = |text| Cursor::parse(text).ok_or_else(|| invalid("the cursor is malformed"));
     let cursor = query.cursor.as_deref().map(parse).transpose()?;
     let last = cursor.unwrap_or_default();
-    let mut output = Output {
+    let output = Output {
         state: job.state.to_owned(),
         is_finished: job.is_finished,
         restarts: job.restarts,
         cursor: last.text(),
         ..Output::default()
     };
-    let Some(files) = job.output else { return Ok(output) };
-    output.has_error_file = files.error.is_some();
-    let path = files.error.filter(|_| query.is_error).unwrap_or(files.output);
-    // Accounting may not know the attempt.
-    let is_same = last.inode != 0 && [0, last.attempt].contains(&files.attempt.0);
-    let position = if is_same || files.appends { (last.inode, last.offset) } else { (0, 0) };
-    let request = FileQuery {
+    let Some(files) = &job.output else { return Ok(output) };
+    let (reader, may_see_all) = reader(controller, viewer, job.owner);
+    let known = controller.setup().users().current_user(reader).await.ok().flatten();
+    let request = NodeQuery::RecordedOutput(FileQuery {
         job: job.id,
-        starting: (job.is_running && !is_same).then_some(files.attempt),
-        uid: job.owner.uid,
-        gid: job.owner.gid,
-        groups: job.groups,
-        path: path.clone(),
-        position: (cursor.is_some() || !query.is_tail).then_some(position),
-    };
-    let reply = query_node(controller, &files.node, NodeQuery::Output(request), NODE_WAIT).await;
-    let place = format!("{} on {}", path.join(&files.node), files.node);
-    let chunk: Result<Option<FileChunk>, QueryError> = match reply {
-        // The node of a requeued job may be the reason for the requeue.
-        Err(_) if job.state == "PENDING" => Ok(None),
-        // A follower must not wait for a node that has taken the job down with it.
-        Err(error) if job.is_finished => {
-            return Err(invalid(format!("the job is {}, and {}", job.state, error.message)));
-        }
-        reply => reply?,
-    };
-    let chunk = chunk.map_err(|it| QueryError::new(it.kind, format!("{place}: {}", it.message)))?;
-    let Some(FileChunk { path, inode, size, offset, length, data }) = chunk else {
-        let is_missing = job.is_finished && last.inode == 0;
-        return if is_missing {
-            Err(invalid(format!("{place} does not exist")))
-        } else {
-            Ok(output)
+        attempt: files.attempt,
+        owner: job.owner,
+        reader,
+        groups: known.map(|user| (user.gid, user.groups)),
+        may_see_all,
+        is_error: query.is_error,
+        cursor: (cursor.is_some() || !query.is_tail).then_some(last),
+    });
+    let chunk: Option<FileChunk> =
+        match query_node(controller, &files.node, request, NODE_WAIT).await {
+            Ok(Ok(chunk)) => chunk,
+            // The node or the file of a requeued job may be the reason for the requeue.
+            _ if job.state == "PENDING" => None,
+            // A follower must not wait for a node that has taken the job down with it.
+            Err(error) if job.is_finished => {
+                return Err(invalid(format!("the job is {}, and {}", job.state, error.message)));
+            }
+            Ok(Err(error)) | Err(error) => return Err(error),
         };
+    let Some(chunk) = chunk else {
+        let text = format!("node {} has no record of the job's output file", files.node);
+        return if job.is_finished && last.inode == 0 { Err(invalid(text)) } else { Ok(output) };
+    };
+    let FileChunk { path, has_error_file, has_changed, is_reset, size, offset, next, data } = chunk;
+    let is_first_or_last = last.inode == 0 || (job.is_finished && next.offset >= size);
+    let warning = match has_changed {
+        true => Some("has changed since the job ended, and may hold other output".to_owned()),
+        false if !files.is_own && is_first_or_last => {
+            let other = other_writer(controller, job, path.clone()).await;
+            other.map(|id| format!("is also the output file of job {id}"))
+        }
+        false => None,
     };
     Ok(Output {
+        warning: warning.map(|text| format!("{path} {text}")),
         path: Some(path),
-        cursor: Cursor { attempt: files.attempt.0, inode, offset: offset.saturating_add(length) }
-            .text(),
-        is_reset: offset < last.offset,
+        has_error_file,
+        cursor: next.text(),
+        is_reset,
         data,
         offset,
         size,
         ..output
     })
+}
+
+fn invalid(text: impl Into<String>) -> QueryError {
+    QueryError::new(ErrorKind::Invalid, text.into())
+}
+
+/// Returns the user who reads the file, and whether `viewer` may see all that this user can. An
+/// administrator can redirect another user's output, but may not act as that user.
+fn reader<E: Env>(controller: &Controller<E>, viewer: u32, owner: u32) -> (u32, bool) {
+    let auth = controller.setup().auth();
+    let may_see_all = viewer == owner || auth.is_slurm_user(viewer);
+    (if !may_see_all && auth.is_slurm_user(owner) { viewer } else { owner }, may_see_all)
+}
+
+/// Returns another job of the owner that has written to `path` since `job` started.
+async fn other_writer<E: Env>(
+    controller: &Controller<E>,
+    job: OwnJob,
+    path: String,
+) -> Option<String> {
+    let (start, now) = (job.start?, controller.env().clock().wall());
+    let query = JobCond {
+        flags: NO_TRUNCATION | NO_STEPS,
+        usage_start: UnixTime(start.secs()),
+        usage_end: UnixTime(job.end.unwrap_or(now).secs() + 1),
+        userid_list: Some(vec![job.owner.to_string()]),
+        ..JobCond::default()
+    };
+    let recorded =
+        E::Rt::timeout(STORAGE_WAIT, Box::pin(storage::selected_jobs(controller, query)));
+    let recorded = recorded.await.ok().and_then(Result::ok).unwrap_or_default();
+    let find = move |cluster: &Cluster| job.other_writer(&path, cluster, &recorded);
+    scan(controller, Cluster::jobs_count, find).await?
 }

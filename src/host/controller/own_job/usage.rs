@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use flurm_base::Time;
 use flurm_ctld::Identity;
-use flurm_ctld::inspect::QueryError;
-use flurm_ctld::own_job::{NodeShare, OwnJob};
 use flurm_node::usage::{Run, Series};
+use flurm_query::inspect::QueryError;
+use flurm_query::own_job::{NodeShare, OwnJob};
 use flurm_rt::{Clock, Env};
 use futures_util::future::join_all;
 use serde_json::{Value, json};

@@ -42,7 +42,7 @@ pub async fn initial_config<E: Env>(
     env: E,
     conf: &Path,
     own: &ProcessIdentity,
-) -> Result<Config, String> {
+) -> Result<Config, RecoveryError> {
     let setup = Setup::load(env, conf, own, Role::Controller).await?;
     let files = setup.files();
     let mut config = setup.cluster_config(&files).await?;
@@ -61,7 +61,7 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// The file cannot be read.
-    pub async fn slurm_digest(&self) -> Result<Option<String>, String> {
+    pub async fn slurm_digest(&self) -> Result<Option<String>, RecoveryError> {
         let path = self.slurm_job_state();
         let digest = async {
             let file = self.setup.env().fs().open(&path, OpenMode::Read).await?;
@@ -78,7 +78,7 @@ impl<E: Env> Stopped<E> {
         match digest.await {
             Ok(digest) => Ok(Some(digest)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(format!("could not read {}: {error}", path.display())),
+            Err(error) => Err(RecoveryError::Read { path, source: error }),
         }
     }
 
@@ -95,7 +95,7 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// The data directory holds other state.
-    pub async fn check_importable(&self) -> Result<(), String> {
+    pub async fn check_importable(&self) -> Result<(), RecoveryError> {
         let Some(archive) = offline::read(self.setup.env().fs(), self.folder()).await? else {
             return Ok(());
         };
@@ -104,11 +104,7 @@ impl<E: Env> Stopped<E> {
         if is_unused || flurm_base::planted::is("host_imports_over_served_state") {
             return Ok(());
         }
-        Err(format!(
-            "{} holds the state of a FLURM cluster, whose jobs an import would lose or run again; \
-             to discard it, remove the data directories of all controllers",
-            self.folder().display()
-        ))
+        Err(RecoveryError::InUse(self.folder().to_owned()))
     }
 
     /// Makes `cluster` this controller's state. It was built from the job state with `digest`.
@@ -116,14 +112,14 @@ impl<E: Env> Stopped<E> {
     /// # Errors
     /// Slurm's state has changed since, or a file cannot be written. If the operation is
     /// interrupted, the controller does not start until it has been repeated.
-    pub async fn import(&self, cluster: &Cluster, digest: &str) -> Result<Begun, String> {
+    pub async fn import(&self, cluster: &Cluster, digest: &str) -> Result<Begun, RecoveryError> {
         self.check_importable().await?;
         if self.slurm_digest().await?.as_deref() != Some(digest) {
-            return Err("Slurm's state changed during the import; stop every slurmctld".to_owned());
+            return Err(RecoveryError::SlurmRuns);
         }
         let replacement = self.begin().await?;
         self.save_digest(digest).await?;
-        Ok(self.install(replacement, cluster).await?)
+        self.install(replacement, cluster).await
     }
 
     async fn save_digest(&self, digest: &str) -> Result<(), RecoveryError> {
@@ -144,34 +140,21 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// Slurm's state was never imported, or slurmctld has run since the import.
-    pub async fn check_ownership(&self, own: &ProcessIdentity) -> Result<(), String> {
+    pub async fn check_ownership(&self, own: &ProcessIdentity) -> Result<(), RecoveryError> {
         let Some(digest) = self.slurm_digest().await? else { return Ok(()) };
         let (slurm, dir) = (self.slurm_job_state(), self.folder());
         let has_state = offline::has_state(self.setup.env().fs(), dir).await;
-        if !has_state.map_err(|error| format!("{}: {error}", dir.display()))? {
+        if !has_state.map_err(|source| RecoveryError::Directory { dir: dir.to_owned(), source })? {
             return match self.finds_peer_with_state(own).await? {
                 // The controllers that join have a quorum without the one that imported.
-                true => Ok(self.save_digest(&digest).await?),
-                false => Err(format!(
-                    "{} is the state of slurmctld, and FLURM has none: starting would drop the \
-                     queue and reuse job IDs. Run `flurm migrate import` on one controller and \
-                     start that one first, or discard the queue with `flurmctld -c`. If FLURM has \
-                     already run jobs here, an import would repeat them: see `flurm restore --help`",
-                    slurm.display()
-                )),
+                true => self.save_digest(&digest).await,
+                false => Err(RecoveryError::NotImported(slurm)),
             };
         }
         if self.imported_digest().await?.is_none_or(|imported| imported == digest) {
             return Ok(());
         }
-        Err(format!(
-            "slurmctld has run since `flurm migrate import` ({} has changed), so jobs could run \
-             twice. To keep FLURM's queue, remove {} on every controller. To take over Slurm's, \
-             remove their data directories and import again, which repeats the jobs that only FLURM \
-             has run",
-            slurm.display(),
-            dir.join(IMPORTED_FILE).display()
-        ))
+        Err(RecoveryError::SlurmHasRun { slurm, marker: dir.join(IMPORTED_FILE) })
     }
 
     /// An empty controller may join a cluster, but must not help to bootstrap an empty one.
@@ -180,9 +163,7 @@ impl<E: Env> Stopped<E> {
             return Ok(false);
         }
         let caller = Caller { own: own.clone(), jwt: None, sockets: Vec::new() };
-        let client = Client::new(self.setup.env().clone(), self.setup.conf_path(), caller)
-            .await
-            .map_err(RecoveryError::Client)?;
+        let client = Client::new(self.setup.env().clone(), self.setup.conf_path(), caller).await?;
         for _ in 0..PEER_SURVEYS.0 {
             let health = health::survey(&client).await;
             let mut reports = health.controllers.iter().flat_map(|member| &member.status);

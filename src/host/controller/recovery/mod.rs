@@ -11,7 +11,7 @@ mod restore;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use flurm_model::{Cluster, ClusterAct, Command, NewEpoch, SnapshotEncoder};
+use flurm_model::{Cluster, ClusterAct, NewEpoch, Operation, SnapshotEncoder};
 use flurm_raft::Config as RaftConfig;
 use flurm_raft::offline::Replacement;
 use flurm_rt::{Clock, Env, FolderLock};
@@ -22,7 +22,7 @@ pub use replay::{Replayed, discarded_entries};
 use self::error::RecoveryError;
 use crate::auth::settings::{ProcessIdentity, Role};
 use crate::controller::identity::RaftIdentity;
-use crate::controller::{accounting, lock_data_dir, members};
+use crate::controller::{accounting, legacy, lock_data_dir, members};
 use crate::setup::Setup;
 
 /// The locked data directory of a controller that is not running.
@@ -57,7 +57,7 @@ impl<E: Env> Stopped<E> {
         conf: &Path,
         own: &ProcessIdentity,
         host: Option<&str>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RecoveryError> {
         let setup = Setup::load(env, conf, own, Role::Controller).await?;
         setup.controller_position(host)?;
         let identity = RaftIdentity::find(&setup, host).await?;
@@ -80,9 +80,13 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// A file cannot be written. The operation can be repeated.
-    pub async fn recover(&self, cluster: Cluster, job_id_next: u32) -> Result<Begun, String> {
+    pub async fn recover(
+        &self,
+        cluster: Cluster,
+        job_id_next: u32,
+    ) -> Result<Begun, RecoveryError> {
         let replacement = self.begin().await?;
-        Ok(self.finish(replacement, cluster, Some(job_id_next)).await?)
+        self.finish(replacement, cluster, Some(job_id_next)).await
     }
 
     /// Handles `flurmctld -c`. The first controller begins an epoch without jobs, which fences the
@@ -90,18 +94,13 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// A file cannot be written.
-    pub async fn clear(&self) -> Result<(), String> {
+    pub async fn clear(&self) -> Result<(), RecoveryError> {
         self.forget_import().await?;
         if self.identity.position != Some(0) {
             tracing::warn!(
                 "-c: joining with empty state; only the first controller clears the queue"
             );
-            return Ok(self
-                .begin()
-                .await?
-                .finish()
-                .await
-                .map_err(|error| self.unwritable(error))?);
+            return self.begin().await?.finish().await.map_err(|error| self.unwritable(error));
         }
         let former = self.replay(&[]).await.map(|replayed| replayed.cluster.cleared());
         let former = former.inspect_err(|text| tracing::warn!("-c: job IDs are reset: {text}"));
@@ -144,8 +143,10 @@ impl<E: Env> Stopped<E> {
         job_id_next: Option<u32>,
     ) -> Result<Begun, RecoveryError> {
         let controllers = members::merge(&[], &self.config.members)?;
+        // This has no effect on the state of release 0.4.0 or later.
+        cluster.apply(&legacy::finalization(self.setup.env().clock()));
         let act = ClusterAct::BeginEpoch(NewEpoch { job_id_next, controllers });
-        cluster.apply(&Command::OfCluster { at: self.setup.env().clock().wall(), act });
+        cluster.apply(&Operation::OfCluster { act }.at(self.setup.env().clock().wall()));
         self.install(replacement, &cluster).await
     }
 

@@ -32,12 +32,15 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// There is no state, it is damaged or of another cluster, or an entry cannot be applied.
-    pub async fn replay(&self, skipped: &[u64]) -> Result<Replayed, String> {
+    pub async fn replay(&self, skipped: &[u64]) -> Result<Replayed, RecoveryError> {
         let (fs, dir) = (self.setup.env().fs(), self.folder());
-        let empty = || format!("{} holds no state", dir.display());
+        let empty = || RecoveryError::NoState(dir.to_owned());
         let mut archive = offline::read(fs, dir).await?.ok_or_else(empty)?;
         if archive.cluster != self.config.cluster {
-            return Err(format!("{} belongs to cluster {}", dir.display(), archive.cluster));
+            return Err(RecoveryError::OtherCluster {
+                dir: dir.to_owned(),
+                cluster: archive.cluster,
+            });
         }
         let halted = flurm_raft::halt_reason(fs, dir).await.ok().flatten();
         let dropped = offline::unacknowledged(fs, dir, &archive).await;
@@ -77,7 +80,7 @@ fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, RecoveryError>
     let mut replica = Replica::default();
     let covered = archive.snapshot.as_ref().map(|snapshot| snapshot.index);
     if let Some(snapshot) = &archive.snapshot {
-        replica.restore(&snapshot.data).map_err(RecoveryError::Replica)?;
+        replica.restore(&snapshot.data).map_err(RecoveryError::Snapshot)?;
     }
     let entries = || archive.entries.iter().filter(|entry| covered < Some(entry.index));
     if entries().next().is_some_and(|first| first.index != covered.map_or(0, |last| last + 1)) {
@@ -113,13 +116,13 @@ fn replay(archive: &Archive, skipped: &[u64]) -> Result<Replayed, RecoveryError>
 #[cfg(test)]
 mod tests {
     use flurm_base::Time;
-    use flurm_model::ClusterAct;
+    use flurm_model::{ClusterAct, Operation};
 
     use super::*;
 
     #[test]
     fn an_entry_that_cannot_be_applied_is_named_and_can_be_set_aside() {
-        let finalize = Command::OfCluster { at: Time(0), act: ClusterAct::Finalize(18) }.encode();
+        let finalize = Operation::OfCluster { act: ClusterAct::Finalize(18) }.at(Time(0)).encode();
         let entry = |(index, bytes): (u64, Vec<u8>)| ArchivedEntry {
             index,
             term: 1,

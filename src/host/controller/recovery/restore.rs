@@ -20,14 +20,14 @@ impl<E: Env> Stopped<E> {
     ///
     /// # Errors
     /// It is damaged, of another cluster or of a newer release.
-    pub async fn read_backup(&self, file: &impl File) -> Result<(Header, Cluster), String> {
+    pub async fn read_backup(&self, file: &impl File) -> Result<(Header, Cluster), RecoveryError> {
         let (header, cluster) = read_state(file).await?;
         if header.cluster != self.config.cluster {
-            let (found, own) = (&header.cluster, &self.config.cluster);
-            return Err(format!("the backup is of cluster {found}, and ClusterName is {own}"));
+            let (found, own) = (header.cluster, self.config.cluster.clone());
+            return Err(RecoveryError::OtherBackup { found, own });
         }
         if header.accounting_schema.is_some_and(|schema| schema != SCHEMA.version() as u64) {
-            return Err("the backup has the accounting tables of another release".to_owned());
+            return Err(RecoveryError::OtherSchema);
         }
         Ok((header, cluster))
     }
@@ -42,15 +42,15 @@ impl<E: Env> Stopped<E> {
         file: &impl File,
         (header, cluster): (Header, Cluster),
         job_id_next: u32,
-    ) -> Result<Begun, String> {
+    ) -> Result<Begun, RecoveryError> {
         let replacement = self.begin().await?;
         if header.accounting_schema.is_some() {
             let path = self.store_path();
-            let failed = |text| format!("could not restore {}: {text}", path.display());
-            self.move_store_aside(&path).await.map_err(|error| failed(error.to_string()))?;
-            self.load_tables(file, &path).await.map_err(|error| failed(error.to_string()))?;
+            let failed = |source| RecoveryError::Restore { path: path.clone(), source };
+            self.move_store_aside(&path).await.map_err(|error| failed(error.into()))?;
+            self.load_tables(file, &path).await.map_err(|error| failed(error.into()))?;
         }
-        Ok(self.finish(replacement, cluster, Some(job_id_next)).await?)
+        self.finish(replacement, cluster, Some(job_id_next)).await
     }
 
     pub(super) async fn move_store_aside(&self, path: &Path) -> io::Result<()> {

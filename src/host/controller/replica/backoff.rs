@@ -20,13 +20,7 @@ type Fingerprint = [u8; 32];
 
 /// Hashes a command without its time, so that a repetition has the same result.
 fn fingerprint(command: &Command) -> Fingerprint {
-    let mut bytes = command.encode();
-    if let Some(time) = command.at().map(|at| codec::encode(&at))
-        && let Some(start) = bytes.windows(time.len()).position(|window| window == time)
-    {
-        bytes.drain(start..start + time.len());
-    }
-    kangaroo_twelve(&bytes, &[])
+    kangaroo_twelve(&codec::encode(&command.operation), &[])
 }
 
 #[derive(Default)]
@@ -83,6 +77,7 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use flurm_base::Time;
+    use flurm_model::Operation;
 
     use super::*;
 
@@ -92,11 +87,11 @@ mod tests {
         for second in 0..800 {
             let now = Span::secs(second);
             let at = Time(1_700_000_000_000_000) + now;
-            if !backoff.is_delayed(&Command::Purge { at }, now) {
-                backoff.record(&Command::Purge { at }, now);
+            if !backoff.is_delayed(&Operation::Purge.at(at), now) {
+                backoff.record(&Operation::Purge.at(at), now);
                 tried.push(second);
             }
-            assert!(!backoff.is_delayed(&Command::EvaluateDependencies { at }, now));
+            assert!(!backoff.is_delayed(&Operation::EvaluateDependencies.at(at), now));
         }
         assert_eq!(tried, [0, 2, 10, 42, 170, 470, 770]);
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use flurm_base::panics::contain;
-use flurm_model::{ClusterAct, Command, Errno, Refusal, Reply};
+use flurm_model::{ClusterAct, Command, Errno, Operation, Refusal, Reply};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::future::join_all;
 
@@ -41,7 +41,7 @@ async fn attempt<E: Env>(
     urgency: Urgency,
 ) -> Result<Attempt, ProposeFailure> {
     let (backoff, clock) = (&controller.local().panic_backoff, controller.env().clock());
-    if backoff.is_delayed(command.unwrapped(), clock.monotonic()) {
+    if backoff.is_delayed(command, clock.monotonic()) {
         return Ok(Attempt::Delayed);
     }
     let reply = controller.append(command, urgency).await?;
@@ -49,7 +49,7 @@ async fn attempt<E: Env>(
         return Ok(Attempt::Applied(reply));
     }
     if !flurm_base::planted::is("host_repeats_a_panic_at_once") {
-        backoff.record(command.unwrapped(), clock.monotonic());
+        backoff.record(command, clock.monotonic());
     }
     Ok(Attempt::Panicked)
 }
@@ -80,8 +80,8 @@ async fn propose_parts<E: Env>(
     if parts.is_empty() {
         hold_jobs(controller, command).await?;
     }
-    if let (Command::Purge { at }, true) = (command, is_new) {
-        parts.insert(0, Command::OfCluster { at: *at, act: ClusterAct::PurgeExpired });
+    if is_new && command.operation == Operation::Purge {
+        parts.insert(0, Operation::OfCluster { act: ClusterAct::PurgeExpired }.at(command.at));
     }
     let mut panics = 0;
     for window in parts.chunks(WINDOW) {
@@ -112,15 +112,15 @@ async fn hold_jobs<E: Env>(
     controller: &Controller<E>,
     failed: &Command,
 ) -> Result<(), ProposeFailure> {
-    let jobs = match failed {
-        Command::Schedule { starts, .. } | Command::ScheduleSelected { starts, .. } => {
+    let jobs = match &failed.operation {
+        Operation::Schedule { starts, submission: None, .. } => {
             starts.iter().map(|start| (start.job, start.attempt)).collect()
         }
-        Command::Preempt { job, attempt, .. } => vec![(*job, *attempt)],
+        Operation::Preempt { job, attempt, .. } => vec![(*job, *attempt)],
         _ => Vec::new(),
     };
     for (job, id) in jobs {
-        let hold = Command::Quarantine { at: controller.env().clock().wall(), job, attempt: id };
+        let hold = Operation::Quarantine { job, attempt: id }.at(controller.env().clock().wall());
         match attempt(controller, &hold, Urgency::Prompt).await? {
             Attempt::Applied(Reply::Done) => {
                 tracing::error!("holding JobId={job}, because apply panics on its start")
@@ -143,16 +143,16 @@ async fn hold_jobs<E: Env>(
 /// Whether the sender would take a refusal for an acknowledgement. A node that forgot the end of a
 /// job in this way could have that job run again.
 fn must_be_repeated(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::BatchComplete { .. }
-            | Command::EpilogComplete { .. }
-            | Command::StepPartEnded { .. }
-            | Command::WithUsage { .. }
-            | Command::LaunchConfirmed { .. }
-            | Command::LaunchFailed { .. }
-            | Command::NodePrepared { .. }
-            | Command::NodeRegistered { .. }
-            | Command::OfCluster { .. }
-    )
+    command.receipt.is_none()
+        && matches!(
+            &command.operation,
+            Operation::BatchComplete { .. }
+                | Operation::EpilogComplete { .. }
+                | Operation::StepPartEnded { .. }
+                | Operation::LaunchConfirmed { .. }
+                | Operation::LaunchFailed { .. }
+                | Operation::NodePrepared { .. }
+                | Operation::NodeRegistered { .. }
+                | Operation::OfCluster { .. }
+        )
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use flurm_base::{Span, codec};
+use flurm_base::{BoxError, Span, codec};
 use flurm_model::Stamp;
 use flurm_raft::{
     ApplyProgress, ForwardError, ForwardHandler, Leader, Member, MembershipPhase, OrderedLog,
@@ -216,7 +216,7 @@ impl<E: Env> OrderedLog<E> for StampedLog<E> {
         self.log.transfer_leadership(to)
     }
 
-    fn may_become(&self, wanted: &[Member]) -> Result<(), String> {
+    fn may_become(&self, wanted: &[Member]) -> Result<(), BoxError> {
         self.log.may_become(wanted)
     }
 

@@ -22,11 +22,11 @@ use std::sync::{Arc, MutexGuard, OnceLock, PoisonError, RwLock};
 use flurm_base::panics::contain;
 use flurm_base::spill::SpillStore;
 use flurm_base::sync::Mutex;
-use flurm_base::{Time, codec};
+use flurm_base::{BoxError, Time, codec};
 use flurm_ctld::Diagnostics;
 use flurm_model::{
-    Cluster, ClusterAct, CodecError, Command, Event, FORMAT_VERSION, Reply, SnapshotDecoder,
-    SnapshotEncoder,
+    Cluster, ClusterAct, CodecError, Command, Event, FORMAT_VERSION, Operation, Reply,
+    SnapshotDecoder, SnapshotEncoder,
 };
 use flurm_raft::{Restorer, SnapshotChunks, StateMachine};
 
@@ -45,8 +45,6 @@ enum ReplicaError {
     #[error("{}", cannot_apply(*.0, .1))]
     Entry(u64, String),
 }
-
-flurm_base::into_string!(ReplicaError);
 
 /// One replica's copy of the cluster.
 #[derive(Default)]
@@ -133,8 +131,10 @@ impl Replica {
     }
 
     fn apply_entry(&mut self, index: u64, term: u64, bytes: &[u8]) -> Vec<u8> {
-        let result =
-            self.failure.take().map_or_else(|| Ok(self.try_apply(index, term, bytes)?), Err);
+        let result = self.failure.take().map_or_else(
+            || self.try_apply(index, term, bytes).map_err(|error| error.to_string()),
+            Err,
+        );
         // Skipping an entry would make the replicas diverge, so this replica must stop.
         result.unwrap_or_else(|text| {
             self.failure = Some(text);
@@ -156,18 +156,25 @@ impl Replica {
 
     /// Updates the counters and observers after an entry was applied.
     fn observe(&mut self, Entry { index, term, command, .. }: Entry<'_>, events: &[Event]) {
-        let command = command.unwrapped();
         self.plan_version += u64::from(events.iter().any(affects_scheduling));
         self.queue_version += u64::from(events.iter().any(changes_queue));
-        self.configured += u64::from(matches!(command, Command::Configure { .. }));
-        self.associations_changed += u64::from(matches!(command, Command::OfAssociations { .. }));
-        if let Command::OfCluster { act: ClusterAct::Checkpoint, .. } = command
+        self.configured += u64::from(matches!(&command.operation, Operation::Configure { .. }));
+        self.associations_changed +=
+            u64::from(matches!(&command.operation, Operation::OfAssociations { .. }));
+        if let Operation::OfCluster { act: ClusterAct::Checkpoint, .. } = &command.operation
             && let Some(subscriber) = self.subscriber.get()
         {
             self.checkpoint = Mutex::new(Some((index, SnapshotEncoder::new(&self.cluster))));
             subscriber.notify();
         }
-        self.is_live |= self.started.zip(command.at()).is_some_and(|(started, at)| started <= at);
+        // With a snapshot, the next start need not replay entries under the earlier rules.
+        if matches!(&command.operation, Operation::OfCluster { act: ClusterAct::Finalize(_), .. })
+            && self.cluster.is_configured()
+        {
+            self.containment.repairs += 1;
+            self.containment.supervisor.notify();
+        }
+        self.is_live |= self.started.is_some_and(|started| started <= command.at);
         let (cluster, is_replay) = (&self.cluster, !self.is_live);
         let entry = AppliedEntry { index, term, command, events, cluster, is_replay };
         let observed = contain(|| {
@@ -235,7 +242,7 @@ impl Replica {
     }
 
     /// Decodes the result of [`StateMachine::apply`].
-    pub fn reply(bytes: &[u8]) -> Result<Reply, String> {
+    pub fn reply(bytes: &[u8]) -> Result<Reply, codec::Error> {
         codec::decode(bytes)
     }
 }
@@ -248,7 +255,7 @@ impl StateMachine for Replica {
     }
 
     fn can_snapshot(&self) -> bool {
-        self.stall().is_none()
+        self.stall().is_none() && !self.cluster.is_legacy()
     }
 
     fn failure(&self) -> Option<String> {
@@ -259,7 +266,7 @@ impl StateMachine for Replica {
         self.cluster.snapshot()
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         let mut decoder = SnapshotDecoder::replacing(&self.cluster);
         let cluster = decoder.push(bytes).and_then(|()| decoder.finish());
         Ok(self.install(cluster.map_err(ReplicaError::Unreadable)?).map(drop)?)
@@ -309,12 +316,12 @@ fn unreadable(error: &CodecError) -> String {
 struct Decoding(SnapshotDecoder);
 
 impl Restorer<Replica> for Decoding {
-    fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.0.push(bytes).map_err(|error| unreadable(&error))
+    fn push(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
+        Ok(self.0.push(bytes).map_err(ReplicaError::Unreadable)?)
     }
 
-    fn finish(self: Box<Self>, replica: &RwLock<Replica>) -> Result<(), String> {
-        let cluster = self.0.finish().map_err(|error| error.to_string())?;
+    fn finish(self: Box<Self>, replica: &RwLock<Replica>) -> Result<(), BoxError> {
+        let cluster = self.0.finish()?;
         let old = replica.write().unwrap_or_else(PoisonError::into_inner).install(cluster);
         // Freeing a large state takes long, so it follows the release of the lock.
         Ok(old.map(drop)?)

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use flurm_base::panics::{Panic, contain};
 use flurm_base::{codec, planted};
-use flurm_model::{Applied, CLUSTER_VERSION_FAULTS, Cluster, ClusterAct, Command, Reply, Stamp};
+use flurm_model::{Applied, Cluster, ClusterAct, Command, Operation, Reply, Stamp};
 use flurm_raft::StateMachine;
 
 use super::history::History;
@@ -61,7 +61,7 @@ pub(super) struct Containment {
     pub(super) published: SharedPosition,
     /// Notified when the supervisor may have work.
     pub(super) supervisor: Notify,
-    /// Number of rollbacks and copies, after which the stored snapshot should be replaced.
+    /// Number of rollbacks, copies and upgrades, after which the stored snapshot should be replaced.
     pub(super) repairs: u64,
     history: History,
     waiting: Waiting,
@@ -109,12 +109,12 @@ impl Replica {
             self.containment.waiting.push(entry);
             return Ok(WAITING.to_vec());
         }
-        let reply = match entry.command {
+        let reply = match &entry.command.operation {
             // These must succeed even if `apply` panics on every command.
-            Command::OfCluster {
+            Operation::OfCluster {
                 act: ClusterAct::Confirm | ClusterAct::Discard { .. }, ..
             } => Reply::Done,
-            command => match contain(|| self.apply_command(command)) {
+            _ => match contain(|| self.apply_command(entry.command)) {
                 Ok(applied) => self.record(entry, applied),
                 Err(panic) => return self.roll_back(entry, stamp, panic),
             },
@@ -136,15 +136,11 @@ impl Replica {
     }
 
     fn record(&mut self, entry: Entry<'_>, applied: Applied) -> Reply {
-        if self.has_stamps() {
+        if self.cluster.has_stamps() {
             self.containment.history.push(entry.index, entry.bytes, &self.cluster);
         }
         self.observe(entry, &applied.events);
         applied.reply
-    }
-
-    fn has_stamps(&self) -> bool {
-        self.cluster.version() >= CLUSTER_VERSION_FAULTS
     }
 
     /// Undoes the partial effects of an entry, and stalls there.
@@ -201,7 +197,7 @@ impl Replica {
 
     /// Continues from a state that was restored, and includes the entries up to `index`.
     pub(super) fn continue_after(&mut self, index: u64) {
-        let (has_stamps, own) = (self.has_stamps(), &mut self.containment);
+        let (has_stamps, own) = (self.cluster.has_stamps(), &mut self.containment);
         own.forget();
         (own.position.applied, own.position.foreign) = (index, 0);
         if has_stamps {
@@ -234,7 +230,7 @@ impl Replica {
     }
 
     pub(super) fn publish(&mut self) {
-        self.containment.position.has_stamps = self.has_stamps();
+        self.containment.position.has_stamps = self.cluster.has_stamps();
         let own = &self.containment;
         own.published.set(own.position);
         if !own.position.is_final() {

@@ -4,7 +4,7 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use flurm_base::Span;
-use flurm_model::{ClusterAct, Command, Stamp};
+use flurm_model::{ClusterAct, Operation, Stamp};
 use flurm_raft::{OrderedLog, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use futures_util::future::join_all;
@@ -142,7 +142,7 @@ impl<E: Env> Supervisor<E> {
 
     /// Commits `act`, and waits until the status shows it.
     async fn commit(&self, position: Position, act: ClusterAct) {
-        let command = Command::OfCluster { at: self.controller.env().clock().wall(), act };
+        let command = Operation::OfCluster { act }.at(self.controller.env().clock().wall());
         let entry = {
             let replica = self.controller.locked();
             let bytes = command.encode_for(replica.cluster()).expect("the cluster has stamps");

@@ -1,7 +1,7 @@
 //! The rules by which replicas of two builds agree on a discard.
 
 use flurm_base::Time;
-use flurm_model::{ClusterAct, Command, FORMAT_VERSION, SiteFactorAct, Stamp};
+use flurm_model::{ClusterAct, Command, FORMAT_VERSION, Operation, SiteFactorAct, Stamp};
 use flurm_raft::StateMachine;
 
 use super::Replica;
@@ -13,12 +13,12 @@ use super::supervisor::{Decision, decide};
 const LEADER: u64 = 7;
 
 fn act(act: ClusterAct) -> Command {
-    Command::OfCluster { at: Time(0), act }
+    Operation::OfCluster { act }.at(Time(0))
 }
 
 /// A command whose effect shows its index.
 fn change(index: u64) -> Command {
-    Command::OfSiteFactor { at: Time(0), act: SiteFactorAct::Script(Some(index.to_string())) }
+    Operation::OfSiteFactor { act: SiteFactorAct::Script(Some(index.to_string())) }.at(Time(0))
 }
 
 fn last_change(replica: &Replica) -> u64 {

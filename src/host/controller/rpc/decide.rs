@@ -103,7 +103,8 @@ impl Inputs {
             private_data: conf.private_data,
             gather_s: flurm_conf::task_frequency_s(frequency).unwrap_or(0),
             has_scheduler_log: !conf.text("SlurmSchedLogFile").is_empty(),
-            outlook: &self.estimates,
+            restrictions: flurm_ctld::Restrictions::of(conf),
+            estimates: &self.estimates,
         }
     }
 

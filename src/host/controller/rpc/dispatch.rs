@@ -11,7 +11,7 @@ use flurm_base::{Span, Time};
 use flurm_ctld::overload::RecordCharge;
 use flurm_ctld::requests;
 use flurm_ctld::{Action, ReplyKind, topology_names};
-use flurm_model::{Cluster, SubmitKey};
+use flurm_model::{Cluster, Operation, SubmitKey};
 use flurm_rt::{Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
@@ -21,7 +21,7 @@ use crate::controller::replica::SharedDiagnostics;
 use crate::controller::rpc::decide::{self, Inputs, LeaderView, internal_error, log_refusal};
 use crate::controller::rpc::execute::{Additions, execute, reply_for};
 use crate::controller::rpc::job_submit::{self, Filtered};
-use crate::controller::rpc::leadership::{Leadership, require_configured};
+use crate::controller::rpc::leadership::{Leadership, require_serving};
 use crate::controller::rpc::lookup::{self, Resolved};
 use crate::controller::rpc::reply::{Response, code};
 use crate::controller::rpc::{allocations, read, resume, submit_host};
@@ -87,11 +87,7 @@ pub(super) async fn serve<E: Env>(
                 log_refusal(request.identity(), message, &reply);
                 reply
             }
-            Err(ProposeFailure::Unknown)
-                if !requests::is_repeatable(message) && once::is_enabled(controller) =>
-            {
-                once::in_doubt()
-            }
+            Err(ProposeFailure::Unknown) if !requests::is_repeatable(message) => once::in_doubt(),
             Err(ProposeFailure::NotLeader | ProposeFailure::Unknown) => return None,
             Err(ProposeFailure::Busy) => code(Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF),
             Err(ProposeFailure::TooLarge) => code(Errno::ESLURM_PATHNAME_TOO_LONG),
@@ -175,10 +171,9 @@ async fn answer_once<E: Env>(
 ) -> Result<Message, ProposeFailure> {
     let controller = attempt.controller();
     if !matches!(message, Message::RequestReconfigure) {
-        require_configured(controller)?;
+        require_serving(controller)?;
     }
-    let version = controller.locked().cluster().version();
-    let reply = match flurm_ctld::submit_key(request.uid, message, version) {
+    let reply = match flurm_ctld::submit_key(request.uid, message) {
         Ok(key) => {
             let repeated = || {
                 let (key, now) = (key?, controller.env().clock().wall());
@@ -240,11 +235,16 @@ async fn answer_new<E: Env>(
         Action::Propose(command, _) => {
             let second = flurm_ctld::PrivilegedFields::apply(&privileged, command);
             flurm_ctld::federation::with_clusters(&message, command, controller.locked().cluster());
+            if let Operation::Submit { submit_key: own, .. }
+            | Operation::SubmitHet { submit_key: own, .. } = &mut command.operation
+            {
+                *own = submit_key;
+            }
             second
         }
         _ => None,
     };
-    let additions = Additions { user_message, second: second.map(Box::new), submit_key };
+    let additions = Additions { user_message, second: second.map(Box::new) };
     let reply = execute(attempt, leadership, (action, &additions), request.release, began).await?;
     if let Some(charge) = charge {
         controller.record_allowances().settle(request.uid, charge, &reply);

@@ -2,7 +2,7 @@
 
 use flurm_base::Time;
 use flurm_ctld::{Action, Refused, ReplyKind};
-use flurm_model::{Addition, Command, Reply, SubmitKey};
+use flurm_model::{Command, Operation, Reply};
 use flurm_rt::{Clock, Env};
 use flurm_wire::records::BurstBufferStatus;
 use flurm_wire::{Errno, Message};
@@ -18,12 +18,11 @@ use crate::controller::state::{Controller, ProposeFailure, Urgency};
 use crate::controller::{accounting, admin, reconfigure, trace};
 use crate::task::contain_future;
 
-/// The additions to a decision: those of the job_submit plugins, and the user's key.
+/// What the job_submit plugins add to a decision.
 pub(super) struct Additions {
     pub(super) user_message: Option<String>,
     /// Privileged changes that follow a successful update.
     pub(super) second: Option<Box<Command>>,
-    pub(super) submit_key: Option<SubmitKey>,
 }
 
 impl Additions {
@@ -59,7 +58,7 @@ pub(super) async fn execute<E: Env>(
         Action::Replay(kind, earlier) => reply_for(controller, &kind, &earlier).await?,
         Action::Propose(command, kind) => {
             let reply = commit(attempt, leadership, &command, (&kind, additions), began).await?;
-            if matches!(*command, Command::OfTriggers { .. }) {
+            if matches!(command.operation, Operation::OfTriggers { .. }) {
                 // A failover after the reply must fire the trigger. The trigger is set even if this
                 // fails, and the leader's timers try again.
                 let _failure = trigger::record_leader(controller).await;
@@ -99,7 +98,7 @@ async fn commit<E: Env>(
     began: Option<Time>,
 ) -> Result<Message, ProposeFailure> {
     let controller = attempt.controller();
-    if let Some(refusal) = burst_buffer::validate(controller, command.without_clusters()).await {
+    if let Some(refusal) = burst_buffer::validate(controller, command).await {
         leadership.confirm(controller).await?;
         return Ok(refusal);
     }
@@ -109,9 +108,7 @@ async fn commit<E: Env>(
     }
     let (user_message, second) = (additions.user_message.clone(), additions.second.clone());
     let plan = Plan::One { kind: kind.clone(), user_message, second };
-    let keyed =
-        additions.submit_key.map(|key| Box::new(command.clone().with(Addition::SubmitKey(key))));
-    let open = |urgency| attempt.open_with(&plan, keyed.as_deref().or(Some(command)), urgency);
+    let open = |urgency| attempt.open_with(&plan, Some(command), urgency);
     let reply = match EarlyStart::plan(controller, command).await {
         Some(start) => Box::pin(start.commit(controller, open(Urgency::Deferrable))).await?,
         None => open(Urgency::Prompt).await?,
@@ -159,13 +156,13 @@ pub(super) async fn reply_for<E: Env>(
 
 /// Planted bugs: returns a result before the command has committed.
 fn planted_answer<E: Env>(controller: &Controller<E>, command: &Command) -> Option<Reply> {
-    let early = match command {
-        Command::Submit { .. } if flurm_base::planted::is("host_accepts_before_commit") => {
+    let early = match &command.operation {
+        Operation::Submit { .. } if flurm_base::planted::is("host_accepts_before_commit") => {
             let job = flurm_base::JobId(controller.locked().cluster().job_id_next());
             let attempt = flurm_base::AttemptId(0);
             Reply::Submitted { job, attempt, repeated: false }
         }
-        Command::Kill { .. } if flurm_base::planted::is("host_cancels_before_commit") => {
+        Operation::Kill { .. } if flurm_base::planted::is("host_cancels_before_commit") => {
             Reply::Done
         }
         _ => return None,
@@ -212,9 +209,9 @@ pub(super) async fn reconfigure_cluster<E: Env>(attempt: &Attempt<'_, E>) -> Mes
             // scontrol prints the text, and succeeds.
             Refused::because(Errno::SLURM_SUCCESS.0, warnings.join("\n")).message()
         }
-        Err(text) => {
-            tracing::error!("could not reconfigure: {text}");
-            Refused::because(Errno::SLURM_ERROR.0, text).message()
+        Err(error) => {
+            tracing::error!("could not reconfigure: {error}");
+            Refused::because(Errno::SLURM_ERROR.0, error.to_string()).message()
         }
     }
 }

@@ -152,10 +152,5 @@ async fn apply_script<E: Env>(
     job.messages.extend(result.said.clone());
     flurm_ctld::apply_script_result(job.desc, &result)?;
     job.privileged.take(job.desc, &result, context.changes);
-    if let Some(label) = job.privileged.selinux_context() {
-        tracing::warn!(
-            "job_submit/lua: SELinux context {label} is recorded but not applied to tasks"
-        );
-    }
     Ok(())
 }

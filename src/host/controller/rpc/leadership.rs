@@ -72,9 +72,11 @@ impl Leadership {
     }
 }
 
-/// Fails until the cluster's first leader has committed its configuration.
-pub(super) fn require_configured<E: Env>(controller: &Controller<E>) -> Result<(), ProposeFailure> {
-    if controller.locked().cluster().is_configured() {
+/// Fails until the cluster's first leader has committed its configuration, and while the state is
+/// that of a release before 0.4.0.
+pub(super) fn require_serving<E: Env>(controller: &Controller<E>) -> Result<(), ProposeFailure> {
+    let replica = controller.locked();
+    if replica.cluster().is_configured() && !replica.cluster().is_legacy() {
         return Ok(());
     }
     flurm_base::sometimes!("a request came before the cluster was configured");

@@ -8,10 +8,10 @@ use flurm_base::RequestKey;
 use flurm_ctld::{Identity, LookupFailure};
 use flurm_rt::{Env, Fs};
 use flurm_wire::Message;
-use futures_util::future::join_all;
 
 use super::error::HandlerError;
 use crate::auth::Verified;
+use crate::controller::leader::owners::allowed_groups;
 use crate::controller::peers::Forwarded;
 use crate::controller::state::Controller;
 use crate::log_target::TRIGGER;
@@ -35,26 +35,11 @@ pub(super) async fn user_of<E: Env>(
     if let Some(user) = sender.user.as_ref().filter(|_| uid == caller) {
         return Ok(Some((user.name.clone(), user.groups.clone())));
     }
-    let users = controller.setup().users();
-    match users.user_by_id(uid).await {
-        Ok(None) if uid == caller && !users.has_found(uid) => {
-            Ok(recorded_user(controller, sender.identity).await)
-        }
+    match controller.setup().users().current_user(uid).await {
         Ok(user) => Ok(user.map(|user| (user.name, user.groups))),
         Err(_) if needs_no_lookup(controller, uid, sender.key) => Ok(None),
         Err(error) => Err(HandlerError::UserLookup { uid, source: error }),
     }
-}
-
-/// Identifies a caller from the replicated state, for a controller that began to serve during an
-/// outage of the name service. A name that now has another uid does not count.
-async fn recorded_user<E: Env>(
-    controller: &Controller<E>,
-    caller: Identity,
-) -> Option<(String, Vec<u32>)> {
-    let (name, groups) = flurm_ctld::recorded_user(&controller.cluster(), caller)?;
-    let now = controller.setup().users().user_ids(&name).await.ok()?;
-    now.is_none_or(|(uid, _)| uid == caller.uid).then_some((name, groups))
 }
 
 /// Whether a request can be decided without the name service. No policy restricts root and
@@ -105,7 +90,7 @@ async fn is_executable<E: Env>(env: &E, caller: Identity, program: &str) -> bool
     }
 }
 
-/// Resolves the group names needed for `AllowGroups`. A gid without a name matches no entry.
+/// Resolves the group names needed for `AllowGroups`.
 async fn group_names<E: Env>(
     controller: &Controller<E>,
     request: &Forwarded,
@@ -115,16 +100,9 @@ async fn group_names<E: Env>(
         let replica = controller.locked();
         flurm_ctld::groups_to_name(message, request.user.as_ref(), replica.cluster())
     };
-    let users = controller.setup().users();
-    let lookups: Vec<_> = groups.iter().map(|gid| users.group_name(*gid)).collect();
-    let mut names = Vec::with_capacity(groups.len());
-    for (found, gid) in join_all(lookups).await.into_iter().zip(groups) {
-        match found {
-            Ok(name) => names.extend(name),
-            // A missing name grants nothing.
-            Err(_) if needs_no_lookup(controller, request.uid, request.key()) => {}
-            Err(error) => return Err(LookupFailure::Unavailable(format!("gid {gid}: {error}"))),
-        }
+    match allowed_groups(controller, &groups).await {
+        // A missing name grants nothing.
+        Err(_) if needs_no_lookup(controller, request.uid, request.key()) => Ok(Vec::new()),
+        found => found.map_err(|error| LookupFailure::Unavailable(error.to_string())),
     }
-    Ok(names)
 }

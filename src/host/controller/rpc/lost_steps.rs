@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use flurm_base::JobId;
-use flurm_model::{Cluster, Command, Step, StepSpec};
+use flurm_model::{Cluster, Command, Operation, Step, StepSpec};
 use flurm_rt::{Addr, AsyncRuntime, Clock, Env, Net};
 
 use super::allocations::SIGKILL;
@@ -21,10 +21,8 @@ const PROBE_MAX: Duration = Duration::from_secs(2);
 /// If `command` repeats a request that created a step, kills that step in the background. Its end
 /// wakes the waiting srun.
 pub(super) fn end_earlier_try<E: Env>(controller: &Controller<E>, command: &Command) {
-    let (job, spec): (JobId, &StepSpec) = match command {
-        Command::CreateStep { job, spec, .. } => (*job, spec),
-        Command::PlaceStep { job, spec, .. } => (*job, spec),
-        _ => return,
+    let Operation::PlaceStep { job, ref spec, launch: None, .. } = command.operation else {
+        return;
     };
     let earlier = earlier_try(controller.locked().cluster(), job, spec)
         .map(|step| (step.number, step.spec.clone()));
@@ -39,7 +37,8 @@ pub(super) fn end_earlier_try<E: Env>(controller: &Controller<E>, command: &Comm
         }
         tracing::info!(target: ALLOCATION, job = job.0, "ending step {step}: srun missed the reply and asked again");
         let at = controller.env().clock().wall();
-        let kill = Command::SignalStep { at, job, step, signal: SIGKILL, flags: 0 };
+        let kill =
+            Operation::SignalStep { job, step, signal: SIGKILL, flags: 0, killer: None }.at(at);
         if let Err(error) = controller.propose(&kill).await {
             tracing::debug!(target: ALLOCATION, job = job.0, "could not end step {step}: {error}");
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::sync::Mutex;
 use flurm_ctld::{Gather, Refused};
-use flurm_model::{Command, Reply, TaskAct};
+use flurm_model::{Command, Operation, Reply, TaskAct};
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::messages::kill_flags;
 use flurm_wire::{Errno, Message};
@@ -119,9 +119,10 @@ pub(super) async fn complete<E: Env>(
 /// The UID of the sender of a `REQUEST_KILL_JOBS` that cancels jobs. A request that only signals
 /// them must not be repeated.
 fn canceller(command: &Command, gather: &Gather) -> Option<u32> {
-    let (Command::Kill { by, signal, flags, .. }
-    | Command::OfHet { by, act: TaskAct::Kill { signal, flags }, .. }
-    | Command::OfTasks { by, act: TaskAct::Kill { signal, flags }, .. }) = command
+    let (Operation::Kill { by, signal, flags, .. }
+    | Operation::KillComponent { by, signal, flags, .. }
+    | Operation::OfHet { by, act: TaskAct::Kill { signal, flags }, .. }
+    | Operation::OfTasks { by, act: TaskAct::Kill { signal, flags }, .. }) = &command.operation
     else {
         return None;
     };
@@ -144,7 +145,7 @@ mod tests {
     fn only_a_cancellation_is_repeated() {
         let by = Actor { uid: 7, privileged: false };
         let of = |signal, flags, gather: &Gather| {
-            canceller(&Command::Kill { at: Time(0), job: JobId(1), by, signal, flags }, gather)
+            canceller(&Operation::Kill { job: JobId(1), by, signal, flags }.at(Time(0)), gather)
         };
         let killed = Gather::Killed(Vec::new());
         assert_eq!(of(SIGKILL, kill_flags::VERBOSE, &killed), Some(7));

@@ -29,9 +29,9 @@ pub(crate) async fn answer<E: Env>(
     let release = Release::from_version(release).unwrap_or(Release::NEWEST);
     match setup.auth().sign_addresses(&resolved, release, setup.slurmd_uid()).await {
         Ok(signed) => Message::ResponseNodeAliasAddrs(NodeAddrsAnswer { net_cred: Some(signed) }),
-        Err(text) => {
-            tracing::error!("could not sign the addresses of nodes: {text}");
-            Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text).message()
+        Err(error) => {
+            tracing::error!("could not sign the addresses of nodes: {error}");
+            Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, error.to_string()).message()
         }
     }
 }

@@ -21,7 +21,7 @@ pub(super) async fn answer<E: Env>(
     Ok(match Plan::decode(receipt.plan()) {
         Some(Plan::One { kind, user_message, second }) => {
             let reply = flurm_ctld::committed(&kind, receipt.reply(0).unwrap_or(&Reply::Done));
-            Additions { user_message, second, submit_key: None }.complete(attempt, reply).await?
+            Additions { user_message, second }.complete(attempt, reply).await?
         }
         Some(Plan::Many { gather, commands }) => {
             many::complete(attempt, term, commands.into_owned(), &gather).await?

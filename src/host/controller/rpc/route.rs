@@ -124,7 +124,7 @@ pub(super) async fn route<E: Env>(
                 flurm_base::sometimes!(retried, "a request was answered after a change of leaders");
                 return Some(response);
             }
-            Err(Unanswered::InDoubt) => is_in_doubt |= is_change && once::is_enabled(controller),
+            Err(Unanswered::InDoubt) => is_in_doubt |= is_change,
             Err(Unanswered::NoLeader) => {}
         }
         retried = true;
@@ -157,6 +157,10 @@ async fn attempt<E: Env>(
             Err(Unserved::NoLeader) => return Err(Unanswered::NoLeader),
             Err(Unserved::Forward) => {}
         }
+    }
+    // The leader may be of the earlier release, which does not recognize a retry.
+    if controller.locked().cluster().is_legacy() {
+        return Err(Unanswered::NoLeader);
     }
     if sender.body.is_empty() {
         sender.body = body.to_vec();

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use flurm_ctld::{Action, Identity};
-use flurm_model::{AllocClient, Cluster, Command, JobSpec};
+use flurm_model::{AllocClient, Cluster, JobSpec, Operation};
 use flurm_rt::Env;
 use flurm_wire::{Errno, Message, Release};
 
@@ -35,7 +35,7 @@ pub(crate) async fn admit<E: Env>(
     origin: &str,
 ) -> Result<Box<JobSpec>, HandlerError> {
     let uid = spec.uid;
-    let user = controller.setup().users().user_by_id(uid).await;
+    let user = controller.setup().users().current_user(uid).await;
     let user = user.map_err(|source| HandlerError::UserLookup { uid, source })?;
     let user = user.filter(|user| spec.user_name.as_ref().is_none_or(|name| *name == user.name));
     let user = user.ok_or(HandlerError::UserMismatch(uid))?;
@@ -63,8 +63,8 @@ pub(crate) async fn admit<E: Env>(
     if let Some(refusal) = burst_buffer::validate(controller, &command).await {
         return Err(HandlerError::Refused(text_of(&refusal)));
     }
-    let (Command::Submit { spec: mut admitted, .. } | Command::Allocate { spec: mut admitted, .. }) =
-        *command
+    let (Operation::Submit { spec: mut admitted, .. }
+    | Operation::Allocate { spec: mut admitted, .. }) = command.operation
     else {
         return Err(HandlerError::NotAccepted);
     };

@@ -32,7 +32,7 @@ async fn token<E: Env>(
     let (has_jwt, privileged) =
         (auth.settings().accepts(Kind::Jwt), auth.is_slurm_user(caller.uid));
     let policy = TokenPolicy::new(&setup.conf().auth_alt_parameters, has_jwt, privileged)?;
-    let user = setup.users().user_by_id(caller.uid).await;
+    let user = setup.users().current_user(caller.uid).await;
     let (name, lifespan_s) = policy.grant(request, user.ok().flatten().map(|user| user.name))?;
     let Some(token) = auth.issue_jwt(&name, lifespan_s) else {
         let text = "no HS256 key is configured, or the lifespan is too long";

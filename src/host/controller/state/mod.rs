@@ -15,7 +15,7 @@ use flurm_base::knob::Knob;
 use flurm_base::sync::Mutex;
 use flurm_ctld::overload::RecordAllowances;
 use flurm_ctld::{NodeLiveness, StartEstimates, ViewContext};
-use flurm_model::{Cluster, Command, Packing, Reply};
+use flurm_model::{Cluster, ClusterAct, Command, Operation, Packing, Reply};
 use flurm_raft::{OrderedLog, ProposeError, Status};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 
@@ -188,11 +188,15 @@ pub(crate) enum Urgency {
 
 impl Urgency {
     fn of(command: &Command, cluster: &Cluster) -> Self {
-        match command {
+        match &command.operation {
             // These only keep a delivered order from being repeated.
-            Command::LaunchConfirmed { .. } | Command::NewsTold { .. } => Self::Deferrable,
+            Operation::LaunchConfirmed { .. } | Operation::NoticeDelivered { .. } => {
+                Self::Deferrable
+            }
             // No job needs the resources. One that is submitted takes this entry along.
-            Command::EpilogComplete { .. } if cluster.pending_with_tasks() == 0 => Self::Deferrable,
+            Operation::EpilogComplete { .. } if cluster.pending_with_tasks() == 0 => {
+                Self::Deferrable
+            }
             _ => Self::Prompt,
         }
     }
@@ -439,7 +443,17 @@ impl<E: Env> Controller<E> {
         command: &Command,
         urgency: Urgency,
     ) -> Result<Reply, ProposeFailure> {
-        let encoded = command.encode_for(self.locked().cluster());
+        let encoded = {
+            let replica = self.locked();
+            let finalizes = matches!(
+                &command.operation,
+                Operation::OfCluster { act: ClusterAct::Finalize(_), .. }
+            );
+            if replica.cluster().is_legacy() && !finalizes {
+                return Err(ProposeFailure::NotLeader);
+            }
+            command.encode_for(replica.cluster())
+        };
         let bytes = match encoded {
             Ok(bytes) => bytes,
             Err(refusal) => return Ok(Reply::Refused(refusal)),

@@ -27,8 +27,8 @@ pub(crate) enum ScriptError {
     #[error("could not open pipes to the script")]
     NoPipes,
     /// A message of the interpreter cannot be decoded.
-    #[error("{0}")]
-    Undecodable(String),
+    #[error(transparent)]
+    Undecodable(flurm_base::codec::Error),
     /// Reported by the script or its interpreter.
     #[error("{0}")]
     Failed(String),
@@ -41,8 +41,6 @@ pub(crate) enum ScriptError {
     #[error(transparent)]
     Order(#[from] OrderError),
 }
-
-flurm_base::into_string!(ScriptError);
 
 type ChildOf<E> = <<E as Env>::Proc as Proc>::Child;
 

@@ -45,7 +45,7 @@ impl JobSpans {
             let trace = sampler.sampled(&cluster.settings().cluster_name, attempt)?;
             Some((trace, cluster.job(id).filter(|job| job.attempt == attempt)?))
         };
-        let now = || entry.command.at().unwrap_or(cluster.updated().jobs);
+        let now = || entry.command.time().unwrap_or(cluster.updated().jobs);
         for event in entry.events {
             match *event {
                 Event::JobStarted(id, attempt) | Event::JobEnding(id, attempt) => {
@@ -96,7 +96,7 @@ fn report_end(sampler: Sampler, cluster: &Cluster, job: &Job, next: Option<Attem
     let trace = trace_of(job.attempt);
     let state = match next.is_some() && !job.base.is_terminal() {
         true => "REQUEUED",
-        false => flurm_ctld::inspect::job_state_name(job.base as u32),
+        false => flurm_query::inspect::job_state_name(job.base as u32),
     };
     let has_failed =
         job.base.is_terminal() && !matches!(job.base, JobBase::Completed | JobBase::Cancelled);

@@ -1,7 +1,7 @@
 //! The spans that end when a proposal commits: `commit`, `schedule` and `accounting`.
 
 use flurm_base::Time;
-use flurm_model::{Cluster, Command, OutboxAct, Queue, Record, Reply};
+use flurm_model::{Cluster, Command, Operation, OutboxAct, Queue, Record, Reply};
 
 use crate::controller::replica::Replica;
 use crate::trace::{Phase, Sampler, Span};
@@ -24,7 +24,7 @@ impl Proposal {
     ) -> Self {
         replica.observers().spans.lead(term);
         let mut stored = Vec::new();
-        if let Command::OfOutbox { act, .. } = command
+        if let Operation::OfOutbox { act, .. } = &command.operation
             && let OutboxAct::Trim { queue: Queue::Accounting, through, .. } = **act
         {
             stored = accounting_spans(sampler, replica.cluster(), through);

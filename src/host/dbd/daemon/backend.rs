@@ -211,9 +211,9 @@ impl<E: Env> Backend<E> for Daemon<E> {
     }
 
     async fn reconfigure(&self) -> Result<(), Refusal> {
-        if let Err(text) = self.reload().await {
-            tracing::error!("could not reconfigure: {text}");
-            return Err(Refusal::new(Errno::SLURM_ERROR, text));
+        if let Err(error) = self.reload().await {
+            tracing::error!("could not reconfigure: {error}");
+            return Err(Refusal::new(Errno::SLURM_ERROR, error.to_string()));
         }
         tracing::info!("reloaded {}", self.path.display());
         Ok(())

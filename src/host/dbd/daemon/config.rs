@@ -88,9 +88,8 @@ pub fn config_reply(conf: &DbdConf, release: Release, boot: Time) -> DbdMessage 
     if release >= Release::V26_05 {
         return DbdMessage::DbdGotConfig(Box::new(record(conf)));
     }
-    let since = flurm_conf::Release::named(release.name()).unwrap_or(flurm_conf::Release::LAST);
     let is_shown =
-        |key: &&Key| key.since <= since && key.renamed.is_none() && !HIDDEN.contains(&key.name);
+        |key: &&Key| key.since <= release && key.renamed.is_none() && !HIDDEN.contains(&key.name);
     let keys = SLURMDBD_KEYS.iter().filter(is_shown);
     let mut pairs: Vec<_> = keys.map(|key| (key.name, shown(conf, key, release))).collect();
     pairs.extend([

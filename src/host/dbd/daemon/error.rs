@@ -11,7 +11,7 @@ use crate::conf_files::ConfError;
 
 /// Why `StoragePassFile` cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PasswordError {
+pub enum PasswordError {
     #[error("has mode {0:o}; set it to 600 or 640")]
     Exposed(u32),
     #[error("is empty")]
@@ -24,7 +24,7 @@ pub(crate) enum PasswordError {
 
 /// Why `flurmdbd` cannot start or reload.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DaemonError {
+pub enum DaemonError {
     #[error("could not look up SlurmUser {name}: {source}")]
     UserLookup { name: String, source: io::Error },
     #[error("SlurmUser: unknown user {0}")]
@@ -52,5 +52,3 @@ pub(crate) enum DaemonError {
     #[error(transparent)]
     Store(#[from] StoreError),
 }
-
-flurm_base::into_string!(DaemonError);

@@ -64,7 +64,7 @@ pub async fn run<E: Env>(
     env: E,
     options: Options,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), DaemonError> {
     run_as(env, options, Arc::new(Linked("flurmdbd")), stop).await
 }
 
@@ -74,7 +74,7 @@ pub async fn run_as<E: Env>(
     options: Options,
     executable: Arc<dyn Executable>,
     stop: impl Future<Output = ()> + Send,
-) -> Result<(), String> {
+) -> Result<(), DaemonError> {
     let sampler = executable.trace_sampler();
     let process = Process { executable, started: env.clock().wall(), ending: Notify::default() };
     let (sessions, ending) = (Drain::default(), process.ending.clone());
@@ -85,7 +85,7 @@ pub async fn run_as<E: Env>(
         sessions.idle_within::<E>(DRAIN_MAX).await;
     };
     match select(pin!(serve(env, options, server, sampler)), pin!(stop)).await {
-        Either::Left((ended, _)) => Ok(ended?),
+        Either::Left((ended, _)) => ended,
         Either::Right(_) => Ok(()),
     }
 }

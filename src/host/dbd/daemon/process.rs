@@ -26,12 +26,13 @@ impl Process {
         request: Result<(Frame<'_>, Verified), Unverified>,
     ) -> Json {
         let (frame, verified) = request.map_err(|refused| refused.text)?;
-        match admin::parse(auth, &frame, &verified)? {
+        match admin::parse(auth, &frame, &verified).map_err(|error| error.to_string())? {
             // It listens only once its database is open.
             Request::Daemon => json(admin::describe(&*self.executable, self.started, true)),
             Request::Reload { cluster_version } => {
-                let build = admin::check_installed(&*self.executable, cluster_version).await?;
-                self.executable.prepare_exec()?;
+                let build = admin::check_installed(&*self.executable, cluster_version).await;
+                let build = build.map_err(|error| error.to_string())?;
+                self.executable.prepare_exec().map_err(|error| error.to_string())?;
                 self.ending.notify();
                 json(build)
             }

@@ -11,7 +11,7 @@ use crate::setup::SetupError;
 
 /// Why the copy of slurmdbd's records stops.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum MigrationError {
+pub enum MigrationError {
     #[error("slurmdbd listed job {job} of {cluster} but did not return it")]
     JobMissing { job: u32, cluster: String },
     #[error("could not connect to slurmdbd: {0}")]
@@ -53,6 +53,6 @@ pub(super) enum MigrationError {
     Key(#[from] KeyError),
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Login(#[from] crate::dbd::daemon::error::DaemonError),
 }
-
-flurm_base::into_string!(MigrationError);

@@ -151,7 +151,7 @@ pub async fn run<E: Env>(
     env: E,
     options: &Options<'_>,
     report: &mut dyn FnMut(Progress<'_>),
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, MigrationError> {
     let (location, tls) = super::daemon::login(&env, options.target).await?;
     let site = Site::load(env.clone(), options).await?;
     let mut source = site.source(options).await?;
@@ -159,7 +159,7 @@ pub async fn run<E: Env>(
         site.check_fence().await?;
     }
     jobs::check_rights(&mut source).await?;
-    let store = Store::open_with(&env, &location, &tls).await.map_err(|error| error.to_string())?;
+    let store = Store::open_with(&env, &location, &tls).await?;
     let (began, zone) = (env.clock().wall().secs(), crate::time_zone::load(&env).await);
     let (rescans, omissions) = (options.rescans, Vec::new());
     let mut run = Run { source, store, number: 0, began, zone, rescans, report, omissions };

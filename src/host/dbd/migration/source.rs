@@ -11,7 +11,7 @@ use crate::dbd::client::{Client, OpenError};
 
 /// The failure of a query.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum QueryError {
+pub enum QueryError {
     #[error("slurmdbd refused {request} with {errno}: {comment}")]
     Refused { request: &'static str, errno: Errno, comment: String },
     #[error("{request} to slurmdbd failed: {cause}")]
@@ -26,8 +26,6 @@ impl QueryError {
         }
     }
 }
-
-flurm_base::into_string!(QueryError);
 
 /// Sends a query and returns the records of its reply, which is the message `$reply`.
 macro_rules! list {

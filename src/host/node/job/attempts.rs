@@ -384,7 +384,7 @@ pub(crate) async fn record<E: Env>(daemon: &NodeDaemon<E>, path: &Path) -> io::R
 pub(crate) async fn decoded<E: Env, T>(
     daemon: &NodeDaemon<E>,
     path: &Path,
-    decode: fn(&[u8]) -> Result<T, String>,
+    decode: fn(&[u8]) -> Result<T, flurm_node::record::Error>,
 ) -> Option<T> {
     decode(&record(daemon, path).await.ok()?).ok()
 }

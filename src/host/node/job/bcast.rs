@@ -46,8 +46,8 @@ pub(crate) enum BcastError {
     #[error("job {job}: {source}")]
     Mismatch { job: u32, source: CredentialError },
     /// The credential cannot be verified.
-    #[error("{0}")]
-    Credential(String),
+    #[error(transparent)]
+    Credential(crate::auth::error::CredentialError),
 }
 
 /// Handles one `REQUEST_FILE_BCAST` block.

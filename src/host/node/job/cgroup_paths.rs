@@ -1,46 +1,28 @@
 //! Gives a job Slurm's cgroup paths wherever slurmd would create cgroups for it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use flurm_base::sync::Mutex;
-use flurm_base::{AttemptId, JobId, Span};
+use flurm_base::{AttemptId, JobId};
 
-use flurm_rt::{AsyncRuntime, Clock, Env, JobCgroup, Mutex as AsyncMutex, Proc};
+use flurm_rt::{AsyncRuntime, Env, JobCgroup, Mutex as AsyncMutex, Proc};
 use futures_util::future::BoxFuture;
 
-use crate::admin::reaches_version;
 use crate::conf_files::read_cgroup_conf;
 use crate::log_target::ATTEMPT;
 use crate::node::job::attempts::Attempt;
-use crate::node::state::NodeDaemon;
-use crate::node::trial::slurmctld;
-
-/// The first cluster version that refuses the daemons of 0.3.0.
-const VERSION_AFTER_0_3_0: u8 = 27;
-/// How long a launch waits for the cluster version.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// Least time between two requests for it.
-const REQUEST_INTERVAL: Span = Span::secs(10);
-
-/// Whether the node may be rolled back to flurmd 0.3.0, which would not find a job in Slurm's paths.
-enum Rollback {
-    /// It may, as far as is known. The controllers are asked again from this time.
-    Possible(Span),
-    Impossible,
-}
 
 /// The node daemon's state.
 pub(crate) struct CgroupPaths<E: Env> {
     /// Held during a placement, so that no step of the attempt starts meanwhile.
-    rollback: <E::Rt as AsyncRuntime>::Mutex<Rollback>,
+    placing: <E::Rt as AsyncRuntime>::Mutex<()>,
     /// The attempts that may have step daemons. Their cgroups stay where they are.
     settled: Mutex<BTreeSet<(JobId, AttemptId)>>,
 }
 
 impl<E: Env> Default for CgroupPaths<E> {
     fn default() -> Self {
-        Self { rollback: AsyncMutex::new(Rollback::Possible(Span(0))), settled: Mutex::default() }
+        Self { placing: AsyncMutex::new(()), settled: Mutex::default() }
     }
 }
 
@@ -58,11 +40,10 @@ pub(crate) fn place<E: Env>(attempt: &Attempt<E>, uid: u32) -> BoxFuture<'_, ()>
 async fn place_once<E: Env>(attempt: &Attempt<E>, uid: u32) {
     let (daemon, conf) = (&attempt.daemon, attempt.daemon.setup().conf());
     let Some(cgroups) = daemon.env().proc().job_cgroups() else { return };
-    let mut rollback = daemon.cgroup_paths().rollback.lock().await;
+    let _placing = daemon.cgroup_paths().placing.lock().await;
     let is_cgroup = |key| conf.text(key).contains("cgroup");
     if !settle(attempt)
         || !["ProctrackType", "TaskPlugin", "JobAcctGatherType"].into_iter().any(is_cgroup)
-        || may_roll_back(daemon, &mut rollback).await
     {
         return;
     }
@@ -76,20 +57,6 @@ async fn place_once<E: Env>(attempt: &Attempt<E>, uid: u32) {
     if let Err(error) = cgroups.place(&attempt.container(), job).await {
         tracing::warn!(target: ATTEMPT, job = attempt.job.0, "could not use Slurm's cgroup paths: {error}");
     }
-}
-
-async fn may_roll_back<E: Env>(daemon: &NodeDaemon<E>, rollback: &mut Rollback) -> bool {
-    let now = daemon.env().clock().monotonic();
-    if matches!(*rollback, Rollback::Possible(due) if due <= now) {
-        let is_final = slurmctld(daemon).is_some()
-            || reaches_version(daemon.setup(), VERSION_AFTER_0_3_0, ANSWER_MAX).await;
-        *rollback = if is_final {
-            Rollback::Impossible
-        } else {
-            Rollback::Possible(now + REQUEST_INTERVAL)
-        };
-    }
-    matches!(rollback, Rollback::Possible(_))
 }
 
 /// Frees the paths of an attempt that has no processes left.

@@ -11,7 +11,7 @@ use crate::spool::error::SpoolError;
 
 /// Why a job or step cannot be prepared or started.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PrepareError {
+pub enum PrepareError {
     #[error("could not write {what}: {source}")]
     Write { what: String, source: io::Error },
     #[error("could not start the step daemon: {0}")]
@@ -21,8 +21,8 @@ pub(crate) enum PrepareError {
     #[error("could not write a step's launch record: {0}")]
     WriteStepRecord(#[source] io::Error),
     /// A record in the spool cannot be decoded.
-    #[error("{0}")]
-    Undecodable(String),
+    #[error(transparent)]
+    Undecodable(flurm_node::record::Error),
     #[error(transparent)]
     Spank(#[from] SpankError),
     #[error(transparent)]
@@ -33,7 +33,7 @@ pub(crate) enum PrepareError {
 
 /// Why a job's private directories cannot be set up or removed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NamespaceError {
+pub enum NamespaceError {
     #[error("job_container.conf: BasePath={pattern}: {source}")]
     BasePath { pattern: String, source: io::Error },
     #[error("could not write {path}: {source}")]
@@ -51,8 +51,8 @@ pub(crate) enum NamespaceError {
     #[error("job_container.conf: {program} ended with status {status}")]
     Script { program: String, status: u32 },
     /// `NamespaceType` is not supported.
-    #[error("{0}")]
-    Setting(String),
+    #[error(transparent)]
+    Setting(flurm_node::namespace::UnsupportedType),
     #[error(transparent)]
     Conf(#[from] ConfError),
     #[error(transparent)]
@@ -62,5 +62,3 @@ pub(crate) enum NamespaceError {
     #[error(transparent)]
     Spawn(#[from] SpawnError),
 }
-
-flurm_base::into_string!(NamespaceError);

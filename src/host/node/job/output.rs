@@ -1,19 +1,23 @@
 //! Reads a job's output file for `flurm logs` and the dashboard.
 //!
-//! A process of the job's owner reads it, so a symbolic link leads nowhere that the owner cannot go, and a
-//! hung file system blocks no thread of the daemon.
+//! Only the file of the attempt's [`OutputRecord`] is served. A process with the user's present groups
+//! reads it, so it is open to that user now, and a hung file system blocks no thread of the daemon.
 
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use flurm_base::AttemptId;
-use flurm_ctld::inspect::{ErrorKind, QueryError};
-use flurm_node::pattern;
-use flurm_rt::{AsyncRuntime, Child, Container, Env, Output, Proc, Spawn, Standard, User};
+use flurm_node::output::{OutputFile, OutputRecord};
+use flurm_query::inspect::{ErrorKind, QueryError};
+use flurm_rt::{
+    AsyncRuntime, Child, Container, Env, Fs, Ident, Output, Proc, Spawn, Standard, User,
+};
 use tokio::io::AsyncReadExt;
 
-use crate::admin::node::{FileChunk, FileQuery, READ_MAX};
+use crate::admin::admission::Admitted;
+use crate::admin::node::{Cursor, FileChunk, FileQuery, READ_MAX};
 use crate::auth::jose;
-use crate::node::job::{attempts, namespace};
+use crate::node::job::namespace;
 use crate::node::state::NodeDaemon;
 use crate::task::detach;
 
@@ -21,45 +25,109 @@ use crate::task::detach;
 const CHUNK_BYTES: u64 = 256 << 10;
 const TAIL_BYTES: u64 = 64 << 10;
 /// Room for the line that precedes the data.
-const HEADER_BYTES_MAX: u64 = 80;
+const HEADER_BYTES_MAX: u64 = 128;
+const RECORD_BYTES_MAX: usize = 1 << 20;
 /// Most readers of one user's files. One that cannot be killed keeps its place.
 const USER_READERS_MAX: usize = 8;
 const KILL_PAUSE: Duration = Duration::from_secs(1);
 
-/// Takes the path, the most bytes, and the inode and offset unless it is to read the end. Prints the inode,
-/// size and offset on a line, and then the data.
-const READ: &str = r#"file=$1 most=$2 inode=$3 offset=$4
-[ -e "$file" ] || exit 2; [ -f "$file" ] || exit 3; [ -r "$file" ] || exit 4
-set -- $(stat -Lc '%i %s' "$file"); [ $# = 2 ] || exit 2
-if [ -z "$inode" ]; then offset=$(($2 > most ? $2 - most : 0))
-elif [ "$1" != "$inode" ] || [ "$2" -lt "$offset" ]; then offset=0; fi
-echo "$1 $2 $offset"
-[ "$2" = "$offset" ] || tail -c "+$((offset + 1))" "$file" | head -c "$(($2 - offset < most ? $2 - offset : most))""#;
+/// Takes the path, the inode, the least offset, the most bytes, and the offset unless it is to read the
+/// end. Prints the size, the offset and the modification time on a line, and then the data.
+const READ: &str = r#"file=$1 inode=$2 first=$3 most=$4 offset=$5
+[ -e "$file" ] || exit 3; [ -f "$file" ] || exit 4; [ -r "$file" ] || exit 5
+exec < "$file"; set -- $(stat -Lc '%i %s %.9Y' /dev/stdin); [ "$1" = "$inode" ] || exit 4
+if [ -z "$offset" ]; then offset=$(($2 - most > first ? $2 - most : first))
+elif [ "$2" -lt "$offset" ]; then offset=$first; fi
+echo "$2 $offset $3"
+[ "$2" -le "$offset" ] || tail -c "+$((offset + 1))" | head -c "$(($2 - offset < most ? $2 - offset : most))""#;
 
-/// Returns `None` while there is no file.
+/// The result of [`READ`].
+struct Part {
+    size: u64,
+    offset: u64,
+    modified: (i64, i64),
+    data: Vec<u8>,
+}
+
+/// Returns `None` if the node has no record of the attempt.
 pub(crate) async fn read<E: Env>(
     daemon: &NodeDaemon<E>,
     query: &FileQuery,
 ) -> Result<Option<FileChunk>, QueryError> {
-    if let Some(attempt) = query.starting
-        && !has_started(daemon, query, attempt).await
-    {
-        return Ok(None);
+    let bytes = daemon.env().fs().read(&daemon.spool().output(query.job), RECORD_BYTES_MAX).await;
+    let record = bytes.ok().and_then(|bytes| OutputRecord::decode(&bytes));
+    let is_wanted =
+        |it: &OutputRecord| it.uid == query.owner && [0, it.attempt.0].contains(&query.attempt.0);
+    let Some(record) = record.filter(is_wanted) else { return Ok(None) };
+    let file = if query.is_error { record.files.last() } else { record.files.first() };
+    let Some(file) = file else { return Ok(None) };
+    let chunk = read_file(daemon, query, &record, file).await;
+    let place = format!("{} on {}", file.path, daemon.conf().name);
+    chunk.map(Some).map_err(|it| QueryError::new(it.kind, format!("{place}: {}", it.message)))
+}
+
+async fn read_file<E: Env>(
+    daemon: &NodeDaemon<E>,
+    query: &FileQuery,
+    record: &OutputRecord,
+    file: &OutputFile,
+) -> Result<FileChunk, QueryError> {
+    let inode = file.inode.ok_or_else(|| invalid("the job has not opened it as a regular file"))?;
+    let first = if record.continues && query.may_see_all { 0 } else { file.start };
+    let offset = query.cursor.map(|cursor| {
+        let continues = cursor.attempt == record.attempt.0 || record.continues;
+        if continues && cursor.inode == inode { cursor.offset.max(first) } else { first }
+    });
+    let most = if offset.is_some() { CHUNK_BYTES } else { TAIL_BYTES };
+    let numbers = [inode, first, most].into_iter().chain(offset).map(|it| it.to_string());
+    let words = ["sh", "-c", READ, "sh", &file.path].map(str::to_owned);
+    let part = run(daemon, query, words.into_iter().chain(numbers).collect()).await?;
+    let has_changed = file.end.is_some_and(|end| end != (part.size, part.modified));
+    if has_changed && !query.may_see_all {
+        let text = "it has changed since the job ended, so only the job's owner may read it";
+        return Err(QueryError::new(ErrorKind::Denied, text));
     }
-    let admitted = daemon.output_readers().admit_within(query.uid, USER_READERS_MAX)?;
+    let next = part.offset.saturating_add(part.data.len() as u64);
+    Ok(FileChunk {
+        path: file.path.clone(),
+        has_error_file: record.files.len() > 1,
+        has_changed,
+        is_reset: query.cursor.is_some_and(|cursor| part.offset < cursor.offset),
+        size: part.size.saturating_sub(first),
+        offset: part.offset.saturating_sub(first),
+        next: Cursor { attempt: record.attempt.0, inode, offset: next },
+        data: jose::base64(&part.data),
+    })
+}
+
+/// Runs [`READ`] with these arguments, within the user's limits.
+async fn run<E: Env>(
+    daemon: &NodeDaemon<E>,
+    query: &FileQuery,
+    argv: Vec<String>,
+) -> Result<Part, QueryError> {
+    let admitted = daemon.output_readers().admit_within(query.reader, USER_READERS_MAX)?;
     let mut number = [0; 8];
     daemon.env().random(&mut number);
     let name =
         format!("flurm_{}_output_{:x}", daemon.setup().cluster_realm(), u64::from_ne_bytes(number));
     let container = daemon.env().proc().container(&name).await.map_err(unavailable)?;
-    let host = daemon.env().hostname();
-    let [first, second] =
-        [&daemon.conf().name, pattern::short(&host)].map(|it| query.path.join(it));
     let reading = async {
-        match run(daemon, query, &first, &name).await? {
-            None if second != first => run(daemon, query, &second, &name).await,
-            found => Ok(found),
+        let spawn = Spawn {
+            environment: vec!["PATH=/usr/bin:/bin".to_owned()],
+            user: Some(reader(daemon.env(), query, Arc::clone(&admitted)).await?),
+            stdout: Output::Pipe,
+            container: Some(name.clone()),
+            ..Spawn::new("/bin/sh", argv)
+        };
+        // A running job may have a private /tmp, and may have opened the file before it got that.
+        if daemon.ledger().live().any(|(job, ..)| job == query.job)
+            && let Ok(Some(holder)) = namespace::holder(daemon, query.job).await
+            && let Ok(part) = run_in(daemon.env(), spawn.clone(), Some(holder.as_path())).await
+        {
+            return Ok(part);
         }
+        run_in(daemon.env(), spawn, None).await
     };
     let result = E::Rt::timeout(READ_MAX, Box::pin(reading)).await;
     detach::<E>(async move {
@@ -68,73 +136,61 @@ pub(crate) async fn read<E: Env>(
         }
         drop(admitted);
     });
-    result.unwrap_or_else(|_| Err(unavailable("the file system does not respond")))
+    result.unwrap_or_else(|_| Err(unavailable("the file system or name service does not respond")))
 }
 
-/// Whether the attempt's script has got its files.
-async fn has_started<E: Env>(daemon: &NodeDaemon<E>, query: &FileQuery, id: AttemptId) -> bool {
-    let attempt = daemon.attempt(query.job, id);
-    if attempts::has(daemon, &attempt.dir().end()).await {
-        return true;
-    }
-    // Opening a container creates it, so that of an attempt without processes is left alone.
-    if !attempts::has(daemon, &attempt.dir().started()).await || !attempt.is_launched() {
-        return false;
-    }
-    let Ok(container) = daemon.env().proc().container(&attempt.script().container).await else {
-        return false;
-    };
-    container.pids().await.is_ok_and(|pids| !pids.is_empty())
-}
-
-async fn run<E: Env>(
-    daemon: &NodeDaemon<E>,
+/// Looks the reader up without a cache. A lookup that hangs keeps the reader's place.
+async fn reader<E: Env>(
+    env: &E,
     query: &FileQuery,
-    path: &str,
-    container: &str,
-) -> Result<Option<FileChunk>, QueryError> {
-    let FileQuery { uid, gid, position, .. } = query;
-    let known = daemon.setup().users().user_by_id(*uid).await.map_err(unavailable)?;
-    let groups = known.map_or_else(|| query.groups.clone(), |user| user.groups);
+    admitted: Arc<Admitted>,
+) -> Result<User, QueryError> {
+    let (env, uid) = (env.clone(), query.reader);
+    let lookup = E::Rt::spawn(async move {
+        let _admitted = admitted;
+        env.ident().user_by_id(uid).await
+    });
+    let known = lookup.await.map_err(unavailable)?.map_err(unavailable)?;
+    let groups = known.map(|user| (user.gid, user.groups)).or_else(|| query.groups.clone());
+    let (gid, groups) = groups.ok_or_else(|| invalid(&format!("no user has uid {uid}")))?;
     let (name, gecos, home, shell) = Default::default();
-    let most = if position.is_some() { CHUNK_BYTES } else { TAIL_BYTES };
-    let numbers =
-        [most].into_iter().chain(position.iter().flat_map(|(inode, offset)| [*inode, *offset]));
-    let words = ["sh", "-c", READ, "sh", path].map(str::to_owned);
-    let spawn = Spawn {
-        environment: vec!["PATH=/usr/bin:/bin".to_owned()],
-        user: Some(User { uid: *uid, gid: *gid, groups, name, gecos, home, shell }),
-        stdout: Output::Pipe,
-        container: Some(container.to_owned()),
-        ..Spawn::new("/bin/sh", words.into_iter().chain(numbers.map(|it| it.to_string())).collect())
-    };
-    // A running job may have a private /tmp.
-    let is_live = daemon.ledger().live().any(|(job, ..)| job == query.job);
-    let holder =
-        if is_live { namespace::holder(daemon, query.job).await.ok().flatten() } else { None };
-    let started = match holder {
-        Some(holder) => daemon.env().proc().spawn_inside(spawn, &holder).await,
-        None => daemon.env().proc().spawn(spawn).await,
+    Ok(User { uid, gid, groups, name, gecos, home, shell })
+}
+
+async fn run_in<E: Env>(
+    env: &E,
+    spawn: Spawn,
+    namespace: Option<&Path>,
+) -> Result<Part, QueryError> {
+    let uid = spawn.user.as_ref().map_or(0, |user| user.uid);
+    let started = match namespace {
+        Some(holder) => env.proc().spawn_inside(spawn, holder).await,
+        None => env.proc().spawn(spawn).await,
     };
     let (mut child, mut printed) = (started.map_err(unavailable)?, Vec::new());
     if let Some(pipe) = child.take_pipe(Standard::Output) {
-        pipe.take(HEADER_BYTES_MAX + most).read_to_end(&mut printed).await.map_err(unavailable)?;
+        let mut pipe = pipe.take(HEADER_BYTES_MAX + CHUNK_BYTES);
+        pipe.read_to_end(&mut printed).await.map_err(unavailable)?;
     }
     match child.wait().await.map_err(unavailable)?.code() {
-        Some(0) => chunk(path, &printed).map(Some).ok_or_else(|| unavailable("the reader failed")),
-        Some(2) => Ok(None),
-        Some(3) => Err(QueryError::new(ErrorKind::Invalid, "it is not a regular file")),
-        Some(4) => Err(QueryError::new(ErrorKind::Invalid, "the job's owner may not read it")),
+        Some(0) => parse(&printed).ok_or_else(|| unavailable("the reader failed")),
+        Some(3) => Err(invalid(&format!("it no longer exists, or uid {uid} may not reach it"))),
+        Some(4) => Err(invalid("another file has replaced the job's")),
+        Some(5) => Err(invalid(&format!("uid {uid} may not read it"))),
         _ => Err(unavailable("the reader failed")),
     }
 }
 
-fn chunk(path: &str, printed: &[u8]) -> Option<FileChunk> {
+fn parse(printed: &[u8]) -> Option<Part> {
     let (header, data) = printed.split_at(printed.iter().position(|byte| *byte == b'\n')? + 1);
-    let mut numbers = str::from_utf8(header).ok()?.split_whitespace().map(|word| word.parse().ok());
-    let (inode, size, offset) = (numbers.next()??, numbers.next()??, numbers.next()??);
-    let (path, length) = (path.to_owned(), data.len() as u64);
-    Some(FileChunk { path, inode, size, offset, length, data: jose::base64(data) })
+    let mut words = str::from_utf8(header).ok()?.trim_end().split([' ', '.']);
+    let (size, offset) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let modified = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    Some(Part { size, offset, modified, data: data.to_vec() })
+}
+
+fn invalid(cause: &str) -> QueryError {
+    QueryError::new(ErrorKind::Invalid, cause)
 }
 
 fn unavailable(cause: impl ToString) -> QueryError {

@@ -181,9 +181,11 @@ async fn run_at<E: Env>(
     argv: Vec<String>,
     job: JobId,
     name: &str,
-    environment: Vec<String>,
+    mut environment: Vec<String>,
     limit: Option<Span>,
 ) -> u32 {
+    // execve(2) refuses a longer variable, with which a user could make the node drain.
+    environment.retain(|entry| entry.len() < flurm_node::batch::ENTRY_MAX);
     let (proc, program) = (daemon.env().proc(), &argv[0]);
     let container = match proc.container(name).await {
         Ok(container) => container,

@@ -113,7 +113,8 @@ pub(crate) async fn launch<E: Env>(
     }
     let facts = daemon.with_local(|local| job_facts(local, &body, order.attempt, &order.work_dir));
     let facts = facts.with_job_control(&launch.spank_job_env).with_het_job(launch.het_job_id);
-    let facts = facts.with_step_nodes(launch.complete_nodelist.as_deref());
+    // From the credential: the rest of the request is the user's own text.
+    let facts = facts.with_step_nodes(body.step_hostlist.as_deref());
     match spank::order(daemon, |it| SpankOrder::of_step(it, &order, &launch, &body)).await {
         Ok(plugins) => {
             let parent = tree::parent(daemon, &body, message_release);

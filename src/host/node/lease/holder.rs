@@ -105,10 +105,6 @@ async fn request_grant<E: Env>(
             renew_with_token(setup, witness, &Renewal { holder, token }, wait).await
         }
         Ok(None) => Ok(false),
-        // flurmd 0.3.0 has no tokens.
-        Err(CallError::Refused(_)) => {
-            call_witness(setup, witness, (&holder, LeaseAction::Renew), wait).await
-        }
         Err(error) => Err(error),
     }
 }

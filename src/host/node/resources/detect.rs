@@ -39,8 +39,6 @@ pub(crate) enum DetectError {
     Spawn(#[from] SpawnError),
 }
 
-flurm_base::into_string!(DetectError);
-
 /// Returns `/proc/cpuinfo` with sockets and cores on every architecture; empty if it is unreadable.
 pub(crate) async fn cpuinfo<E: Env>(env: &E, conf: &Conf) -> String {
     let bytes = env.fs().read(Path::new("/proc/cpuinfo"), CPUINFO_MAX).await.unwrap_or_default();

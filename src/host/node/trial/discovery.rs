@@ -83,7 +83,7 @@ pub(crate) async fn save<E: Env>(daemon: &NodeDaemon<E>) -> bool {
         false => fs.replace(&path, &controller.encode(), 0o644).await,
     };
     let written = written.map_err(|error| format!("could not write {}: {error}", path.display()));
-    if let Err(text) = written.and(daemon.save_ledger().await.map_err(String::from)) {
+    if let Err(text) = written.and(daemon.save_ledger().await.map_err(|error| error.to_string())) {
         tracing::error!("{text}");
         return false;
     }

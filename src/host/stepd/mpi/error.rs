@@ -13,7 +13,7 @@ use crate::net::rpc::RpcError;
 
 /// Why an exchange with srun, the PMIx server or another node fails.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MpiError {
+pub enum MpiError {
     #[error("srun's reply is too large: {0} bytes")]
     ReplyTooLarge(usize),
     #[error("timed out waiting for srun's reply")]
@@ -47,8 +47,8 @@ pub(crate) enum MpiError {
     #[error("{0}")]
     Server(String),
     /// A message cannot be decoded.
-    #[error("{0}")]
-    Undecodable(String),
+    #[error(transparent)]
+    Undecodable(flurm_base::codec::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
@@ -58,5 +58,3 @@ pub(crate) enum MpiError {
     #[error(transparent)]
     TryFromInt(#[from] TryFromIntError),
 }
-
-flurm_base::into_string!(MpiError);

@@ -312,7 +312,7 @@ impl<E: Env> Pmix<E> {
             let mut stream =
                 send_to_srun(self.inner.setup.env(), srun, &status.to_be_bytes()).await?;
             // srun echoes the code.
-            stream.read_u32().await.map_err(|error| error.to_string())
+            stream.read_u32().await.map_err(MpiError::Io)
         };
         if let Err(text) = sending.await {
             tracing::info!(

@@ -75,13 +75,7 @@ impl<E: Env> Peers<E> {
     async fn send_pieces(&self, node: u32, subtree: &[u32], bytes: &[u8]) -> Result<(), MpiError> {
         let id = (self.own, self.sent.fetch_add(1, Ordering::Relaxed));
         for piece in Piece::split(id, bytes, subtree) {
-            match self.deliver(node, relay::address(self.world.0, self.world.1), piece).await {
-                Err(MpiError::NodeRefused { errno: Errno::ESLURM_NOT_SUPPORTED, .. }) => {
-                    self.send_whole(node, bytes).await?;
-                    return self.send(subtree, bytes).await;
-                }
-                delivered => delivered?,
-            }
+            self.deliver(node, relay::address(self.world.0, self.world.1), piece).await?;
         }
         Ok(())
     }

@@ -47,17 +47,17 @@ pub(crate) enum Order {
 pub async fn serve<R: AsyncRuntime, S: PmixServer>(
     mut orders: impl AsyncRead + Unpin + Send + 'static,
     mut events: impl AsyncWrite + Unpin + Send,
-) -> Result<(), String> {
+) -> Result<(), MpiError> {
     let job: PmixJob = read(&mut orders).await?;
     let ranks = job.nodes.get(job.node_id as usize).map(|(_, ranks)| ranks.clone());
     let started = S::start(&job).and_then(|server| {
         let ranks = ranks.unwrap_or_default();
-        let variables: Ready = ranks.iter().map(|rank| server.environment(*rank)).collect();
+        let variables: Result<_, _> = ranks.iter().map(|rank| server.environment(*rank)).collect();
         variables.map(|variables| (server, variables))
     });
     let (server, ready): (_, Ready) = match started {
         Ok((server, variables)) => (Some(server), Ok(variables)),
-        Err(text) => (None, Err(text)),
+        Err(error) => (None, Err(error.to_string())),
     };
     write(&mut events, &ready).await?;
     let Some(server) = server.map(Arc::new) else { return Ok(()) };

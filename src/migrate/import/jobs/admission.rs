@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_model::values::{Cancelled, Target};
-use flurm_model::{Cluster, Job, JobSpec, McsSelect, QOS_GRANTED, annotation};
+use flurm_model::{Cancelled, Float};
+use flurm_model::{Cluster, Job, JobSpec, McsSelect};
 use flurm_wire::NO_VAL;
 
 use super::state::{ADMIN_SET_LIMIT, has_started, is_finished};
@@ -33,23 +33,23 @@ pub(super) fn restore(
     }
     restore_groups(cluster, context, spec);
     if cluster.settings().mcs.select == McsSelect::Always && spec.requests.mcs_label.is_some() {
-        spec.requests.mark::<annotation::LabelSelects>(true);
+        spec.requests.details.set_label_selects(true);
     }
     match has_started(saved.job) {
         true => restore_start(saved, spec),
         false => restore_estimates(saved, spec),
     }
     if spec.partitions.len() > 1 && (has_started(saved.job) || is_finished(saved.job)) {
-        spec.requests.set::<annotation::ChoicePriorities>(Some(Vec::new()));
+        spec.requests.details.set_choice_priorities(Some(Vec::new()));
     }
     restore_array_failure(saved, spec);
 }
 
 /// Sets what FLURM fixes when it starts a job.
 fn restore_start(Saved { details, .. }: Saved<'_>, spec: &mut JobSpec) {
-    spec.requests.mark::<annotation::PendingDeadline>(spec.deadline.is_some());
+    spec.requests.details.set_pending_deadline(spec.deadline.is_some());
     let is_met = spec.requests.prefer.as_ref().map(|_| details.features_use == PREFERRED_FEATURES);
-    spec.requests.set::<annotation::PreferenceMet>(is_met);
+    spec.requests.details.set_preference_met(is_met);
 }
 
 /// Makes `afterok` on an array fail after an unsuccessful task, which may have no record.
@@ -59,7 +59,7 @@ fn restore_array_failure(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
         && array.task_id_str.as_deref().is_none_or(|mask| mask.trim_matches(['0', 'x']).is_empty());
     let tasks = if has_no_task { Cancelled::All } else { Cancelled::Some };
     let has_failed = has_no_task || array.max_exit_code != 0;
-    spec.requests.set::<annotation::CancelledTasks>(has_failed.then_some(tasks));
+    spec.requests.details.set_cancelled_tasks(has_failed.then_some(tasks));
 }
 
 /// A pending job with a list has its highest QOS, and remembers the one that was tried last.
@@ -79,7 +79,7 @@ fn restore_qos(
     let highest = std::mem::replace(&mut spec.qos, in_use);
     if spec.qos_list().is_some() && !has_started(job) {
         let target = spec.partitions.first().map(|partition| spec.target(partition));
-        spec.requests.set::<annotation::LastTried>(target.as_deref().map(Target));
+        spec.requests.details.set_last_tried(target.map(|it| it.to_string()));
         spec.qos = highest;
     }
 }
@@ -87,13 +87,13 @@ fn restore_qos(
 fn restore_exemptions(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
     let (set, requests) = (&job.limit_set, &mut spec.requests);
     if set.qos == ADMIN_SET_LIMIT {
-        requests.bitflags |= QOS_GRANTED;
+        requests.is_qos_granted = true;
     }
     let is_imposed = set.time == IMPOSED_LIMIT && spec.time_limit.is_some();
-    requests.mark::<annotation::ImposedTime>(is_imposed);
+    requests.details.set_imposed_time(is_imposed);
     let granted = GRANTED_TRES.iter().filter(|(at, _)| set.tres.get(*at) == Some(&ADMIN_SET_LIMIT));
-    let names = Vec::from_iter(granted.map(|(_, name)| *name));
-    requests.set::<annotation::GrantedTres>(Some(names).filter(|names| !names.is_empty()));
+    let names = Vec::from_iter(granted.map(|(_, name)| (*name).to_owned()));
+    requests.details.set_granted_tres(Some(names).filter(|names| !names.is_empty()));
 }
 
 /// Looks up the groups that partitions have in `AllowGroups`.
@@ -123,8 +123,8 @@ fn restore_groups(cluster: &Cluster, context: &Context<'_>, spec: &mut JobSpec) 
     }
     let is_member = |gid: &u32| spec.gid == *gid || spec.groups.contains(gid);
     let own = context.allowed_groups.iter().filter(|(_, gid)| is_member(gid));
-    let names = Vec::from_iter(own.map(|(name, _)| name.as_str()));
-    spec.requests.set::<annotation::Groups>(Some(names));
+    let names = Vec::from_iter(own.map(|(name, _)| name.clone()));
+    spec.requests.details.set_groups(Some(names));
 }
 
 /// Keeps a `ReqTRES` that does not follow from the request, as after an update.
@@ -141,16 +141,16 @@ pub(super) fn restore_requested_tres(cluster: &Cluster, saved: Saved<'_>, job: &
     if (cpus, memory_mb, billing) != (derived.cpus, derived.memory_mb, derived.billing / 1_000) {
         // FLURM counts billing in thousandths.
         let counts = [cpus, memory_mb, billing.saturating_mul(1_000)];
-        Arc::make_mut(&mut job.spec).requests.set::<annotation::RecordedTres>(Some(counts));
+        Arc::make_mut(&mut job.spec).requests.details.set_recorded_tres(Some(counts));
     }
 }
 
 /// Keeps the nodes and CPUs that slurmctld last selected for a pending job, and the billing of its last attempt.
 fn restore_estimates(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
     let has_billing = job.restart_cnt > 0 && (0.0..f64::from(NO_VAL)).contains(&job.billable_tres);
-    spec.requests.set::<annotation::LastBilling>(has_billing.then_some(job.billable_tres));
+    spec.requests.details.set_last_billing(has_billing.then_some(Float(job.billable_tres)));
     let nodes = Some(job.total_nodes).filter(|nodes| *nodes > 0 && *nodes != spec.size.nodes_min);
-    spec.requests.set::<annotation::NodeEstimate>(nodes);
-    spec.requests.mark::<annotation::Unselected>(job.total_nodes == 0);
-    spec.requests.set::<annotation::PlacementTried>(Some(job.total_cpus).filter(|cpus| *cpus > 0));
+    spec.requests.details.set_node_estimate(nodes);
+    spec.requests.details.set_unselected(job.total_nodes == 0);
+    spec.requests.details.set_placement_tried(Some(job.total_cpus).filter(|cpus| *cpus > 0));
 }

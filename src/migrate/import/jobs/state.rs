@@ -6,7 +6,7 @@ use flurm_base::slurm::job_state;
 use flurm_base::{AttemptId, Span};
 use flurm_model::{
     EndCause, Hold, Import, Job, JobBase, JobFlags, Launch, PreemptGrace, PreemptMode, Reason,
-    StopCause, Suspension, annotation,
+    StopCause, Suspension,
 };
 use flurm_wire::{NO_VAL, Release};
 
@@ -181,7 +181,7 @@ fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
     let ends = time(record.end_time).zip(job.time_limit_end()).filter(|_| is_plain);
     if let Some((saved, computed)) = ends.filter(|(saved, computed)| saved != computed) {
         let offset = saved.0.saturating_sub(computed.0);
-        Arc::make_mut(&mut job.spec).requests.set::<annotation::EndOffset>(Some(offset));
+        Arc::make_mut(&mut job.spec).requests.details.set_end_offset(Some(offset));
     }
 }
 
@@ -189,7 +189,7 @@ fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
 fn keep_grace_time(import: &Import, record: &JobStateRecord, job: &mut Job) {
     if job.base == JobBase::Running && job.preempt.is_some() {
         let mode = import.cluster().preempt_mode(job).filter(|it| *it != PreemptMode::Suspend);
-        job.making_room = Some(PreemptGrace {
+        job.preempt_grace = Some(PreemptGrace {
             job: job.id,
             mode: mode.unwrap_or(PreemptMode::Cancel),
             until: time(record.end_time).unwrap_or(import.at()),

@@ -2,8 +2,8 @@
 
 use flurm_base::{BitSet, Hostlist, JobId, Span, Time};
 use flurm_model::{
-    Actor, AssociationSource, Cluster, Command, Config, Hold, Job, JobBase, JobFlags, Launch,
-    Limit, Memory, Order, Reason, Sharing, StopCause, annotation,
+    Actor, AssociationSource, Cluster, Config, Hold, Job, JobBase, JobFlags, Launch, Limit, Memory,
+    Operation, Order, Reason, Sharing, StopCause,
 };
 use flurm_wire::Release;
 
@@ -120,9 +120,13 @@ fn the_nodes_of_a_suspended_job_are_ordered_to_resume_it() {
     each_release(|cluster, _| {
         let (mut cluster, by) = (cluster.clone(), Actor { uid: 0, privileged: true });
         let at = cluster.updated().jobs;
-        cluster.apply(&Command::Suspend { at, job: JobId(3), by, resume: true });
-        let orders = cluster.orders_of(JobId(3));
-        assert!(matches!(orders[..], [Order::Suspend { resume: true, .. }]), "{orders:?}");
+        cluster.apply(&Operation::Suspend { job: JobId(3), by, resume: true }.at(at));
+        let orders = cluster.outstanding();
+        let orders = Vec::from_iter(orders.filter(|it| matches!(it, Order::Suspend { .. })));
+        assert!(
+            matches!(orders[..], [Order::Suspend { job: JobId(3), resume: true, .. }]),
+            "{orders:?}"
+        );
     });
 }
 
@@ -197,8 +201,8 @@ fn a_pending_job_keeps_its_request() {
 fn options_that_came_with_23_02_are_kept() {
     for release in since(Release::V23_02) {
         let cluster = imported(release, &[]);
-        let counts = job(&cluster, 15).spec.requests.get::<annotation::NodeCounts>();
-        assert_eq!(counts.map(|counts| counts.0), Some("1,3"), "{release}");
+        let counts = job(&cluster, 15).spec.requests.details.node_counts.as_deref();
+        assert_eq!(counts, Some("1,3"), "{release}");
         let requests = &job(&cluster, 16).spec.requests;
         assert_eq!(requests.extra.as_deref(), Some("note"), "{release}");
         // One for the job, and one for each of its two tasks.

@@ -2,7 +2,7 @@
 
 use flurm_base::slurm::job_flags;
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Actor, Annotation, Cluster, Command, DependencyState, JobBase, PreemptMode};
+use flurm_model::{Actor, DependencyState, JobBase, Operation, PreemptMode};
 use flurm_wire::{INFINITE, NO_VAL, Release, UnixTime};
 
 use super::tests::{Recording, configuration, job};
@@ -43,10 +43,6 @@ fn unix(time: Time) -> UnixTime {
     UnixTime(time.secs())
 }
 
-fn has(cluster: &Cluster, id: u32, annotation: Annotation) -> bool {
-    job(cluster, id).spec.requests.annotation(annotation).is_some()
-}
-
 #[test]
 fn afterok_on_an_array_remembers_a_failed_task_without_a_record() {
     for status in [0, 3 << 8] {
@@ -83,7 +79,7 @@ fn a_job_in_its_grace_time_is_preempted_at_its_end_time() {
         (running.preempt_time, running.end_time) = (unix(at), unix(at + Span::secs(120)));
     };
     each_variant(("", ""), change, |converted, at| {
-        let grace = job(&converted.cluster, RUNNING).making_room.unwrap();
+        let grace = job(&converted.cluster, RUNNING).preempt_grace.unwrap();
         assert_eq!((grace.mode, grace.until), (PreemptMode::Cancel, at + Span::secs(120)));
     });
 }
@@ -147,7 +143,7 @@ fn a_started_job_keeps_whether_it_got_its_preferred_features() {
         };
         each_variant(("", ""), change, |converted, _| {
             let cluster = &converted.cluster;
-            assert!(has(cluster, RUNNING, Annotation::PreferenceMet));
+            assert!(job(cluster, RUNNING).details().preference_met.is_some());
             assert_eq!(cluster.is_preference_met(job(cluster, RUNNING)), expected);
         });
     }
@@ -239,7 +235,7 @@ fn basic_priorities_are_kept_and_new_jobs_queue_behind_them() {
         assert_eq!(job(&cluster, DEPENDENT).priority, 8_870);
         let spec = Box::new((*job(&cluster, 17).spec).clone());
         let by = Actor { uid: 0, privileged: true };
-        cluster.apply(&Command::Submit { at, key: None, by, spec });
+        cluster.apply(&Operation::submit(None, by, spec).at(at));
         assert_eq!(job(&cluster, 22).priority, 8_789);
     });
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use flurm_base::slurm::node_state;
 use flurm_base::{BitSet, Hostlist, Time};
 use flurm_model::{
-    Command, Import, InitialState, Node, NodeBase, NodeConf, NodeFlags, NodeName, PowerProgram,
+    Import, InitialState, Node, NodeBase, NodeConf, NodeFlags, NodeName, Operation, PowerProgram,
 };
 use flurm_wire::NO_VAL;
 
@@ -68,7 +68,9 @@ fn create_dynamic(import: &mut Import, state: &NodeState, findings: &mut Finding
         return;
     }
     let names: Vec<NodeName> = nodes.iter().map(|conf| conf.name.clone()).collect();
-    if let Err(refusal) = import.apply(&Command::CreateNodes { at: import.at(), nodes }) {
+    if let Err(refusal) =
+        import.apply(&Operation::CreateNodes { nodes, settings: None }.at(import.at()))
+    {
         let cause = crate::import::findings::Loss::from(refusal);
         for name in names {
             findings.lost(format!("dynamic node {name}"), cause.to_string());

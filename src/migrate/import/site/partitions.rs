@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use flurm_ctld::Identity;
-use flurm_model::{Command, Import, KeepPartitions, PartitionConf};
+use flurm_model::{Import, KeepPartitions, Operation, PartitionConf};
 use flurm_wire::Message;
 use flurm_wire::records::UpdatePartition;
 
@@ -50,7 +50,7 @@ fn restore(
         None => Message::RequestCreatePartition(update),
     };
     let mut command = request::command(import, Identity { uid: 0, gid: 0 }, &message)?;
-    let Command::UpdatePartition { partition, .. } = &mut command else {
+    let Operation::UpdatePartition { partition, .. } = &mut command.operation else {
         return Err(Loss::Unsupported("the controller does not take this request"));
     };
     let Some(configured) = configured else {

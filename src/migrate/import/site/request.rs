@@ -25,7 +25,8 @@ pub(super) fn command(
         private_data: 0,
         gather_s: 0,
         has_scheduler_log: false,
-        outlook: &StartEstimates::default(),
+        restrictions: Default::default(),
+        estimates: &StartEstimates::default(),
     };
     match flurm_ctld::answer(&request, import.cluster(), import.at()) {
         Decision::Propose(command, _) => Ok(*command),

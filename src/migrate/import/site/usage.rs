@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flurm_base::Time;
 use flurm_ctld::accounting::{Tables, policy};
-use flurm_model::{Command, Import, Usage};
+use flurm_model::{Import, Operation, Usage};
 use flurm_wire::dbd::{Association, Tres};
 use flurm_wire::{NO_VAL, Release};
 
@@ -91,7 +91,7 @@ fn install(import: &mut Import, tables: &Tables, release: Release) -> Result<(),
     let uids = known.filter_map(|user| Some((user.name.clone()?, user.uid))).collect();
     for _ in 0..PARTS_MAX {
         let Some(act) = policy::changes(import.cluster(), &wanted, &uids) else { return Ok(()) };
-        let command = Command::OfAssociations { at: import.at(), act: Box::new(act) };
+        let command = Operation::OfAssociations { act: Box::new(act) }.at(import.at());
         import.apply(&command)?;
     }
     Err(Loss::Inconsistent)

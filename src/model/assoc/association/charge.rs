@@ -7,7 +7,7 @@ use flurm_conf::associations::{Qos, qos_flags};
 
 use super::{Key, key_of};
 use crate::assoc::usage::{Rates, Real, Usage};
-use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Job, JobSpec, compat_rules};
+use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Job, JobSpec, legacy};
 
 fn last_reset(usage: Option<&Usage>) -> Time {
     usage.map(Usage::reset).unwrap_or_default()
@@ -17,7 +17,7 @@ impl Cluster {
     /// Usage per second of a job's allocation.
     pub(crate) fn rates(&self, job: &Job) -> Rates {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::rates(self, job);
+            return legacy::rules::rates(self, job);
         }
         let mut amounts = Amounts::held(job);
         amounts.billing = self.job_billing(&job.spec, &job.partition, &amounts);
@@ -41,7 +41,7 @@ impl Cluster {
     /// suspensions.
     fn charged_run(&self, job: &Job, now: Time) -> Option<(Time, Time)> {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::charged_run(self, job, now);
+            return legacy::rules::charged_run(self, job, now);
         }
         Some((job.start?.max(self.charged_until(job).unwrap_or_default()), now))
     }
@@ -156,22 +156,6 @@ impl Cluster {
 
     pub(crate) fn half_life(&self) -> Span {
         self.settings.priority.as_ref().map_or(Span(0), |rules| rules.half_life)
-    }
-
-    /// Usage that running jobs can still accrue before their time limits, summed over each
-    /// association and its descendants. Indexed like [`Self::associations`].
-    pub fn usage_to_come(&self, now: Time) -> Vec<Usage> {
-        let mut all = vec![Usage::default(); self.associations().len()];
-        for job in self.holding().filter(|job| job.end.is_none()) {
-            let (Some(end), Some(at)) = (job.time_limit_end(), self.association_of(job)) else {
-                continue;
-            };
-            let to_come = Usage::of_run(now, end.max(now), &self.rates(job), Span(0));
-            for at in self.associations_up(at) {
-                all[at] = all[at].plus(&to_come, Span(0));
-            }
-        }
-        all
     }
 
     /// `TRESRunMins` of sshare in seconds, for each association and each of `names`. As in Slurm,

@@ -6,8 +6,10 @@
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{Amounts, Cluster, Command, Event, Job, JobSpec, PartitionName, annotation, values};
+use crate::job::details::{FixedBilling, Float};
+use crate::{
+    Amounts, CLUSTER_VERSION_DETAILS, Cluster, Event, Job, JobSpec, Operation, PartitionName,
+};
 
 impl Cluster {
     /// The billing of a job that is allocated `held`, without rounding.
@@ -17,7 +19,7 @@ impl Cluster {
         partition: &PartitionName,
         held: &Amounts,
     ) -> f64 {
-        let fixed = spec.requests.get::<annotation::FixedBilling>().map(|it| it.allocated);
+        let fixed = spec.requests.details.fixed_billing.map(|it| it.allocated.0);
         fixed.or_else(|| self.weighted_billing(partition, held)).unwrap_or(held.cpus as f64)
     }
 
@@ -26,21 +28,21 @@ impl Cluster {
         (self.exact_job_billing(spec, partition, held) * 1_000.0).round() as u64
     }
 
-    /// Runs the handler of `command`. If that changes a price, past usage keeps the earlier one.
+    /// Runs the handler of `operation`. If that changes a price, past usage keeps the earlier one.
     pub(crate) fn dispatch_and_reprice(
         &mut self,
         cx: &mut Context<'_>,
-        command: &Command,
+        operation: &Operation,
     ) -> Outcome {
         let sets_prices = matches!(
-            command,
-            Command::Configure { .. }
-                | Command::OfAssociations { .. }
-                | Command::UpdatePartition { .. }
+            operation,
+            Operation::Configure { .. }
+                | Operation::OfAssociations { .. }
+                | Operation::UpdatePartition { .. }
         );
         let earlier =
             (sets_prices && self.holding_count() > 0).then(|| Box::new(self.rules_only()));
-        let outcome = self.dispatch(cx, command);
+        let outcome = self.dispatch(cx, operation);
         earlier.inspect(|earlier| self.keep_earlier_prices(cx, earlier));
         outcome
     }
@@ -52,7 +54,7 @@ impl Cluster {
         (
             Vec::from_iter(factors),
             Vec::from_iter(partitions),
-            self.settings.priority.as_ref().map(|rules| rules.flags),
+            self.settings.priority.as_ref().map(|rules| (rules.flags, rules.resets_now)),
         )
     }
 
@@ -80,16 +82,19 @@ impl Cluster {
                 job.spec.partitions.first().unwrap_or(&job.partition),
                 &self.requested_tres(job),
             );
-            let billing = values::FixedBilling { allocated: old, requested };
-            self.set_annotation::<annotation::FixedBilling>(at, id, billing);
+            let billing = FixedBilling { allocated: Float(old), requested };
+            self.change_details(at, id, |it| it.set_fixed_billing(Some(billing)));
         }
         is_changed
     }
 
     /// The end of the time for which the job has been charged, if that precedes its own.
     pub(super) fn charged_until(&self, job: &Job) -> Option<Time> {
-        let before_upgrade = job.spec.requests.get::<annotation::ChargedUntil>();
-        self.details(job.id).and_then(|it| it.charged_until).max(before_upgrade).max(job.resized)
+        let before_upgrade = job.details().charged_until;
+        self.job_history(job.id)
+            .and_then(|it| it.charged_until)
+            .max(before_upgrade)
+            .max(job.resized)
     }
 
     /// Returns whether the job has another `UsageFactor` or is charged to other QOS.
@@ -102,8 +107,8 @@ impl Cluster {
             let until = self.charged_until(job).map_or(at, |until| until.max(at));
             self.charge_at_rates(id, Some(until), &earlier.rates(job), old.1);
             match self.version() < CLUSTER_VERSION_DETAILS {
-                true => self.set_annotation::<annotation::ChargedUntil>(at, id, until),
-                false => self.change_details(at, id, |details| details.charged_until = Some(until)),
+                true => self.change_details(at, id, |it| it.set_charged_until(Some(until))),
+                false => self.change_history(at, id, |history| history.charged_until = Some(until)),
             }
         }
         is_changed

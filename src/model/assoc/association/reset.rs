@@ -7,7 +7,7 @@ use flurm_conf::associations::{Association, Associations};
 
 use super::resolve::DEPTH_MAX;
 use super::{Key, key_of};
-use crate::{AssociationSource, CLUSTER_VERSION_LIMITS, Cluster, Settings, Usage, priority_flags};
+use crate::{AssociationSource, CLUSTER_VERSION_LIMITS, Cluster, Settings, Usage};
 
 fn account_key(name: &str) -> Key {
     (name.to_owned(), String::new(), String::new())
@@ -23,9 +23,8 @@ impl Cluster {
     /// Clears all usage when `PriorityUsageResetPeriod=NOW` is configured, and at every
     /// `scontrol reconfigure` while it stays.
     pub(crate) fn reset_usage_now(&mut self, at: Time, before: &Settings, by_order: bool) {
-        let is_set = |settings: &Settings| {
-            settings.priority.as_ref().is_some_and(|rules| rules.has(priority_flags::RESET_NOW))
-        };
+        let is_set =
+            |settings: &Settings| settings.priority.as_ref().is_some_and(|rules| rules.resets_now);
         let is_due = is_set(&self.settings) && (by_order || !is_set(before));
         if is_due && self.version() >= CLUSTER_VERSION_LIMITS {
             let root: Vec<Key> = self.associations().iter().take(1).map(key_of).collect();

@@ -1,13 +1,12 @@
 //! Resolution of a job's association and QOS.
 
-use flurm_base::slurm::spare_bits::QOS_GRANTED;
 use flurm_conf::associations::{Association, Qos, qos_flags};
 
 use super::enforce;
 use crate::cluster::index::Index;
 use crate::{
     AssociationSource, CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, PartitionName, Reason,
-    Refusal, compat_rules,
+    Refusal, legacy,
 };
 
 /// Maximum depth of the account hierarchy; guards against cycles.
@@ -110,7 +109,7 @@ impl Cluster {
             return self.check_unenforced();
         }
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::resolve_association(self, spec, partitions, any_qos);
+            return legacy::rules::resolve_association(self, spec, partitions, any_qos);
         }
         self.drop_unknown_account(spec, partitions);
         let association = self.resolve_account(spec, partitions)?;
@@ -301,7 +300,7 @@ impl Cluster {
         }
         let name = spec.qos.as_ref().filter(|_| accounting.enforce & enforce::QOS != 0)?;
         let name = name.to_ascii_lowercase();
-        let is_allowed = spec.requests.bitflags & QOS_GRANTED != 0 || self.allows_qos(found, &name);
+        let is_allowed = spec.requests.is_qos_granted || self.allows_qos(found, &name);
         (!is_allowed || self.qos(&name).is_none()).then_some(Reason::InvalidQos)
     }
 }

@@ -3,11 +3,11 @@
 
 use flurm_base::{JobId, Time};
 
-use crate::{Actor, Cluster, JobBase, JobChanges, JobSpec, annotation};
+use crate::{Actor, Cluster, JobBase, JobChanges, JobSpec};
 
 impl JobSpec {
     pub(super) fn is_granted(&self, tres: &str) -> bool {
-        self.requests.get::<annotation::GrantedTres>().is_some_and(|names| names.contains(&tres))
+        self.requests.details.granted_tres.iter().flatten().any(|name| name == tres)
     }
 }
 
@@ -38,11 +38,11 @@ impl Cluster {
         let granted = changed.map(|(tres, is_changed)| {
             (if is_changed { by.privileged } else { spec.is_granted(tres) }).then_some(tres)
         });
-        let granted = Vec::from_iter(granted.into_iter().flatten());
+        let granted = Vec::from_iter(granted.into_iter().flatten().map(str::to_owned));
         let mut requests = spec.requests.clone();
-        requests.set::<annotation::GrantedTres>(Some(granted).filter(|it| !it.is_empty()));
+        requests.details.set_granted_tres(Some(granted).filter(|it| !it.is_empty()));
         if spec.time_limit != before.time_limit {
-            requests.set::<annotation::ImposedTime>(None);
+            requests.details.set_imposed_time(false);
         }
         let has_moved = job.base == JobBase::Pending
             && (&spec.account, &spec.qos, &spec.partitions)

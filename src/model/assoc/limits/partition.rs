@@ -4,7 +4,7 @@
 
 use crate::{
     Cluster, EnforcePartLimits, Errno, Job, JobSpec, Limit, MEMORY_SET, PartitionConf,
-    PartitionState, Reason, Refusal, annotation, enforce,
+    PartitionState, Reason, Refusal, enforce,
 };
 
 /// An access list that excludes a job.
@@ -33,8 +33,8 @@ impl Cluster {
                 spec.qos.as_deref().is_some_and(|qos| lists(names, qos))
             }),
             Exclusion::Group => fails(&conf.allow_groups, &[], &|names| {
-                let is_listed = |group: &&str| names.iter().any(|name| name == group);
-                let groups = spec.requests.get::<annotation::Groups>();
+                let is_listed = |group: &String| names.contains(group);
+                let groups = spec.requests.details.groups.as_ref();
                 self.is_slurm_user(spec.uid) || groups.is_none_or(|it| it.iter().any(is_listed))
             }),
             // A listed account includes its descendants.
@@ -82,6 +82,9 @@ impl Cluster {
 
     /// The error for a job that a partition's access rules exclude, under any `EnforcePartLimits`.
     pub fn access_error(&self, spec: &JobSpec, conf: &PartitionConf, sender: u32) -> Option<Errno> {
+        if self.unknown_users().contains(&spec.uid) {
+            return Some(Errno::UserIdMissing);
+        }
         self.entry_error(spec, conf, sender).or_else(|| self.list_error(spec, conf))
     }
 
@@ -262,6 +265,9 @@ impl Cluster {
         let is_untried = job.reason == Reason::HeldUser && job.spec.priority == Some(0);
         let list = match if is_untried { at_submission()? } else { job.reason } {
             Reason::QosNotAllowed => Exclusion::Qos,
+            Reason::AccountNotAllowed if self.unknown_users().contains(&job.spec.uid) => {
+                return Some(format!("uid {} is not known to the controllers", job.spec.uid));
+            }
             Reason::AccountNotAllowed => Exclusion::Group,
             _ => return None,
         };

@@ -6,8 +6,8 @@ use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    Accounting, Annotation, ArrayRequest, AssociationSource, Command, Config, EnforcePartLimits,
-    Errno, JobBase, JobChanges, JobSpec, Limit, LimitUsage, Memory, PartitionConf, Reason, Reply,
+    Accounting, ArrayRequest, AssociationSource, Config, EnforcePartLimits, Errno, JobBase,
+    JobChanges, JobSpec, Limit, LimitUsage, Memory, Operation, PartitionConf, Reason, Reply,
     TaskSet, enforce,
 };
 
@@ -170,13 +170,25 @@ fn a_pending_job_counts_in_the_qos_of_each_partition() {
 
 #[test]
 fn the_components_of_a_hetjob_count_together() {
-    for (of_a, of_qos, is_accepted) in
-        [("GrpTRES=cpu=3", "", true), ("", "GrpTRES=cpu=3", false), ("", "GrpTRES=node=1", false)]
-    {
+    for (of_a, of_qos, is_accepted) in [
+        ("GrpTRES=cpu=4", "", true),
+        ("GrpTRES=cpu=3", "", false),
+        ("", "GrpTRES=cpu=3", false),
+        ("", "GrpTRES=node=1", false),
+    ] {
         let mut fixture = site(of_a, of_qos);
         let (at, specs) = (fixture.now, vec![job(Some(5)); 2]);
         let reply = fixture
-            .apply(&Command::SubmitHet { at, key: None, by: ALICE, specs, client: None })
+            .apply(
+                &Operation::SubmitHet {
+                    key: None,
+                    by: ALICE,
+                    specs,
+                    client: None,
+                    submit_key: None,
+                }
+                .at(at),
+            )
             .reply;
         assert_eq!(matches!(reply, Reply::Submitted { .. }), is_accepted, "{of_a}{of_qos}");
     }
@@ -202,7 +214,7 @@ fn enforce_part_limits_decides_between_a_refusal_and_a_pending_job() {
             config.settings.enforce_part_limits = mode;
             rule(&mut config.partitions[0]);
             let (mut fixture, mut spec) = (start(config.clone()), in_partitions(names));
-            spec.requests.annotate(Annotation::Groups, Some("users,lab"));
+            spec.requests.details.set_groups(Some(vec!["users".into(), "lab".into()]));
             let id = fixture.try_submit(spec).map_err(|refusal| refusal.errno)?;
             fixture.schedule(vec![fixture.start_of(id, &["n1"])]);
             assert_eq!(fixture.job(id).base, JobBase::Pending, "main excludes the job");

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Time};
 
-use crate::{Cluster, Job, JobBase, LimitUsage, Start, annotation};
+use crate::{Cluster, Job, JobBase, LimitUsage, Start};
 
 impl Cluster {
     /// Marks a pending job if an update has changed what it is charged, or to whom.
@@ -19,16 +19,18 @@ impl Cluster {
             || job.spec.requests.licenses != before.spec.requests.licenses
             || job.time_limit > before.time_limit;
         if is_changed && job.base == JobBase::Pending && self.enforces_limits() {
-            self.set_annotation::<annotation::UncheckedLimits>(at, before.id, ());
+            self.change_details(at, before.id, |it| it.set_unchecked_limits(true));
         }
     }
 
     /// Returns the marked jobs among `starts` if all these together violate a limit. Removes the marks.
     pub(crate) fn recheck_limits(&mut self, at: Time, starts: &[Start]) -> BTreeSet<JobId> {
-        let is_marked = |job: &&Job| job.spec.requests.has::<annotation::UncheckedLimits>();
+        let is_marked = |job: &&Job| job.details().has_unchecked_limits;
         let jobs = starts.iter().filter_map(|start| self.jobs.get(&start.job));
         let marked: BTreeSet<JobId> = jobs.filter(is_marked).map(|job| job.id).collect();
-        marked.iter().for_each(|id| self.remove_annotation::<annotation::UncheckedLimits>(at, *id));
+        for id in &marked {
+            self.change_details(at, *id, |it| it.set_unchecked_limits(false));
+        }
         if marked.is_empty() || self.are_within_limits(at, starts) {
             BTreeSet::new()
         } else {

@@ -13,10 +13,10 @@ use super::bounds::Kind::{
 use super::bounds::{Bound, Scope, Stage};
 use super::held::Held;
 use super::{LimitUsage, LimitViolation};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::shape::request::gres_requests;
 use crate::{
-    Amounts, JobSpec, Limit, NodeName, PartitionName, Placement, Reason, annotation, enforce,
+    Amounts, CLUSTER_VERSION_DETAILS, JobSpec, Limit, NodeName, PartitionName, Placement, Reason,
+    enforce,
 };
 
 const BEFORE_SELECTION: Stage = Stage {
@@ -280,11 +280,11 @@ impl<'l> JobLimits<'l> {
             }
             GrpSubmit | Submit | SubmitPerAccount => return None,
             // A time limit that another limit has imposed counts only up to this one.
-            GrpWall if self.spec.requests.has::<annotation::ImposedTime>() => {
+            GrpWall if self.spec.requests.details.has_imposed_time => {
                 (Some(usage.used_s(bound) / 60), wall().min(bound.limit))
             }
             GrpWall => (Some(usage.used_s(bound) / 60), wall()),
-            Wall if self.spec.requests.has::<annotation::ImposedTime>()
+            Wall if self.spec.requests.details.has_imposed_time
                 && bound.limit > 0
                 && cluster.version() >= CLUSTER_VERSION_DETAILS =>
             {

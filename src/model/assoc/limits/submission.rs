@@ -12,8 +12,10 @@ use super::bounds::Kind::{
     SubmitPerAccount, Wall,
 };
 use super::bounds::{Bound, Scope, Stage};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{Amounts, CLUSTER_VERSION_LIMITS, Cluster, Errno, JobSpec, Limit, Reason, Refusal};
+use crate::{
+    Amounts, CLUSTER_VERSION_ACCESS, CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster,
+    Errno, JobSpec, Limit, Reason, Refusal,
+};
 
 const SUBMISSION: Stage = Stage {
     of_qos: &[
@@ -93,8 +95,7 @@ impl Cluster {
         Ok(validation.time_limit)
     }
 
-    /// Refuses a hetjob whose components together exceed a limit even without other jobs. As in
-    /// Slurm, the limits of accounts see each component alone.
+    /// Refuses a hetjob whose components together exceed a limit even without other jobs.
     pub(crate) fn check_component_limits<'s>(
         &self,
         specs: impl Iterator<Item = &'s JobSpec>,
@@ -114,7 +115,9 @@ impl Cluster {
             let nodes = 0..requested.nodes.min(self.nodes_listed() as u64);
             requested.places = nodes.map(|nth| format!("{offset}.{nth}").as_str().into()).collect();
             usage.start(spec, partition, requested, spec.time_limit.unwrap_or(Limit::Unlimited));
-            usage.forget_accounts();
+            if self.version() < CLUSTER_VERSION_ACCESS {
+                usage.forget_accounts();
+            }
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
-    Accounting, Amounts, Command, Errno, JobBase, JobSpec, Limit, LimitUsage, Reason, enforce,
+    Accounting, Amounts, Errno, JobBase, JobSpec, Limit, LimitUsage, Operation, Reason, enforce,
 };
 
 /// Alice in accounts `a` and `a/b`, with the given options for `a`, `b` and QOS `q`.
@@ -30,7 +30,7 @@ fn limited_with(enforced: u16, of_a: &str, of_b: &str, of_q: &str) -> Fixture {
         uids: BTreeMap::from([("alice".into(), ALICE.uid)]),
         ..Accounting::default()
     };
-    fixture.apply(&Command::Configure { at: fixture.now, config: Box::new(config) });
+    fixture.apply(&Operation::configure(Box::new(config)).at(fixture.now));
     fixture
 }
 
@@ -81,7 +81,7 @@ fn a_start_that_was_planned_before_an_update_respects_the_new_limits() {
         let starts = vec![fixture.start_of(job, &["n1"]), fixture.start_of(other, &["n2"])];
         let at = fixture.now;
         let changes = crate::JobChanges { account: Some("b".into()), ..Default::default() };
-        fixture.apply(&Command::Update { at, job, by: ALICE, changes: changes.into() });
+        fixture.apply(&Operation::update(job, ALICE, changes.into()).at(at));
         fixture.schedule(starts);
         assert_eq!([job, other].map(|id| fixture.job(id).base), [expected, JobBase::Running]);
     }

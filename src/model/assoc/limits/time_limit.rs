@@ -12,17 +12,17 @@ use super::Occasion;
 use crate::assoc::association::key_of;
 use crate::{
     CLUSTER_VERSION_LIMITS, Cluster, Errno, Job, JobSpec, Limit, PartitionConf, PartitionName,
-    Refusal, Start, annotation,
+    Refusal, Start,
 };
 
 impl JobSpec {
     pub(crate) fn has_own_time_limit(&self) -> bool {
-        self.time_limit.is_some() && !self.requests.has::<annotation::ImposedTime>()
+        self.time_limit.is_some() && !self.requests.details.has_imposed_time
     }
 
     fn impose(&mut self, time_limit: Option<Limit>) {
         self.time_limit = time_limit;
-        self.requests.mark::<annotation::ImposedTime>(time_limit.is_some());
+        self.requests.details.set_imposed_time(time_limit.is_some());
     }
 }
 

@@ -50,13 +50,7 @@ impl Cluster {
     /// `room` gives the bytes that a user may add. It only saves work: an upper bound is returned
     /// if that fits, and counting stops once the room is exceeded.
     pub fn data_growth(&self, command: &Command, room: impl Fn(u32) -> u64) -> Option<DataGrowth> {
-        let (uid, bytes) = match command.async_launch() {
-            Some(launch) => {
-                let (uid, bytes) = self.added_data(command.unwrapped(), &room)?;
-                (uid, bytes + launch.0.len() as u64)
-            }
-            None => self.added_data(command, &room)?,
-        };
+        let (uid, bytes) = self.added_data(&command.operation, &room)?;
         (bytes > 0).then_some(DataGrowth { uid, bytes })
     }
 

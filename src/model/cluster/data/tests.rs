@@ -5,7 +5,9 @@ use std::sync::Arc;
 use flurm_base::{JobId, RequestKey};
 
 use crate::test_support::{ALICE, Fixture, spec};
-use crate::{ArrayRequest, Batch, Command, JobChanges, JobSpec, Reply, StepSpec, TaskAct, TaskSet};
+use crate::{
+    ArrayRequest, Batch, Command, JobChanges, JobSpec, Operation, Reply, StepSpec, TaskAct, TaskSet,
+};
 
 const LARGE: u64 = 100_000;
 
@@ -34,7 +36,7 @@ impl Fixture {
 
     fn update_of(&self, array: JobId, which: Option<&str>, changes: JobChanges) -> Command {
         let act = TaskAct::Update(Box::new(changes));
-        Command::OfTasks { at: self.now, by: ALICE, array, tasks: which.map(tasks), act }
+        Operation::OfTasks { by: ALICE, array, tasks: which.map(tasks), act }.at(self.now)
     }
 }
 
@@ -43,7 +45,7 @@ fn data_counts_once_and_is_freed_with_its_last_job() {
     let mut fixture = Fixture::new(1);
     let batch = Batch { script: text(), environment: vec![text()].into(), ..Batch::default() };
     let large = Box::new(JobSpec { batch: Some(Arc::new(batch)), ..spec() });
-    let submit = Command::Submit { at: fixture.now, key: None, by: ALICE, spec: large };
+    let submit = Operation::submit(None, ALICE, large).at(fixture.now);
     assert_eq!([fixture.grows(&submit), fixture.grows(&submit)], [(2, 2), (0, 0)]);
     fixture.starts(JobId(1), &["n1"]);
     fixture.requeues(JobId(1));
@@ -66,7 +68,7 @@ fn copies_of_a_shared_spec_are_estimated() {
     assert_eq!(fixture.grows(&fixture.update_of(id, Some("1"), nice(3))), (1, 1));
     let comment = JobChanges { comment: Some(text()), ..JobChanges::default() };
     assert_eq!(fixture.grows(&fixture.update_of(id, Some("2-10"), comment)), (1, 1));
-    let top = Command::Top { at: fixture.now, by: ALICE, jobs: vec![JobId(2)] };
+    let top = Operation::Top { by: ALICE, jobs: vec![JobId(2)] }.at(fixture.now);
     let (estimated, actual) = fixture.grows(&top);
     assert!(estimated == 18 && actual <= estimated, "{estimated}, {actual}");
 }
@@ -95,6 +97,9 @@ fn a_step_counts_while_it_runs_and_its_retry_is_free() {
     let create = fixture.step_command(job, Some(RequestKey([1; 16])), spec).unwrap();
     assert_eq!([fixture.grows(&create), fixture.grows(&create)], [(1, 1), (0, 0)]);
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    fixture.apply(&Command::StepPartEnded { at, job, attempt, step: 0, range: (0, 0), status: 0 });
+    fixture.apply(
+        &Operation::StepPartEnded { job, attempt, step: 0, range: (0, 0), status: 0, usage: None }
+            .at(at),
+    );
     assert_eq!(fixture.cluster.data_bytes() / LARGE, 0);
 }

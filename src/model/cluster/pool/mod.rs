@@ -3,7 +3,7 @@
 //! Within one user's jobs, equal parts are the same allocation. An address therefore identifies a
 //! value, which lets a snapshot find repeated parts without comparing them. The pool holds a
 //! reference to every part, so a part is never modified in place. Addresses and digests affect only
-//! speed and memory use, never a result.
+//! speed and memory use, never a result. Sizes and digests use one format at every cluster version.
 
 mod load;
 
@@ -16,7 +16,7 @@ use imbl::OrdMap;
 pub(crate) use self::load::PoolLoader;
 use crate::cluster::data::{LIST_ITEM_BYTES, Totals};
 use crate::packing::{PackedBatch, TextKey, Texts};
-use crate::{Batch, JobSpec, Mail, Requests, Streams};
+use crate::{Batch, FORMAT_VERSION, JobSpec, Mail, Requests, Streams};
 
 /// A spec with nothing set, whose parts stand in for parts that are stored elsewhere.
 pub(crate) static BLANK: LazyLock<Arc<JobSpec>> = LazyLock::new(Arc::default);
@@ -100,7 +100,7 @@ impl Part {
 
     /// The size without children: the encoded length, plus the memory that list items occupy.
     pub(crate) fn bytes(&self) -> u64 {
-        let (encoded, items) = match self {
+        let (encoded, items) = codec::in_version(FORMAT_VERSION, || match self {
             Self::Spec(spec) => {
                 let nodes = spec.nodes_required.len() + spec.nodes_excluded.len();
                 (codec::encoded_len(&without_parts(spec)), nodes + spec.partitions.len())
@@ -116,13 +116,13 @@ impl Part {
             }
             Self::Streams(streams) => (codec::encoded_len(streams), 0),
             Self::Mail(mail) => (codec::encoded_len(mail), 0),
-        };
+        });
         encoded as u64 + items as u64 * LIST_ITEM_BYTES
     }
 
     /// Hashes the value, given the digests of its children.
     fn digest(&self, children: &[Digest]) -> Digest {
-        let bytes = match self {
+        let bytes = codec::in_version(FORMAT_VERSION, || match self {
             Self::Spec(spec) => codec::encode(&(0u8, children, without_parts(spec))),
             Self::Batch(batch) => {
                 let Batch { script, argv, environment: _, spank_environment } = &**batch;
@@ -132,7 +132,7 @@ impl Part {
             Self::Requests(requests) => codec::encode(&(3u8, requests)),
             Self::Streams(streams) => codec::encode(&(4u8, streams)),
             Self::Mail(mail) => codec::encode(&(5u8, mail)),
-        };
+        });
         *kangaroo_twelve(&bytes, b"").first_chunk().expect("a digest has 32 bytes")
     }
 

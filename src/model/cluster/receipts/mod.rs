@@ -1,7 +1,7 @@
 //! Receipts: the results of recent requests, with which a retry takes effect once.
 //!
-//! The first [`Command::Once`] of a request opens its receipt, and each records the reply to its
-//! command there. See docs/decisions/idempotency.md.
+//! The first command of a request opens its receipt, and each records its reply
+//! there. See docs/decisions/idempotency.md.
 
 mod table;
 #[cfg(test)]
@@ -14,7 +14,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::table::Receipts;
-use crate::{Addition, Applied, CLUSTER_VERSION_FAULTS, Cluster, Command, Reply};
+use crate::{Applied, CLUSTER_VERSION_FAULTS, Cluster, Command, Operation, Reply};
 
 /// Approximate memory of a stored reply, or of one of its task outcomes, besides texts and sets.
 const REPLY_BYTES: usize = 96;
@@ -26,10 +26,18 @@ pub struct RequestId {
     key: RequestKey,
 }
 
-/// The place of a [`Command::Once`] in its request.
+/// What ties a command to the receipt of its request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub enum RequestPart {
+pub struct ReceiptPart {
+    /// When it was proposed. A receipt expires from this time of its opening.
+    pub(crate) at: Time,
+    pub(crate) request: RequestId,
+    pub(crate) part: RequestPart,
+}
+
+/// The place of a command in its request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum RequestPart {
     /// Opens the receipt with this [`Receipt::plan`]. Its command, if any, has index 0.
     Opening(#[serde(with = "codec::bytes")] Vec<u8>),
     /// The command with this index.
@@ -44,23 +52,14 @@ impl RequestId {
 
     /// The first entry of this request. It gets [`Reply::Repeated`] if there is a receipt already.
     pub fn opening(self, at: Time, plan: Vec<u8>, command: Option<Command>) -> Command {
-        self.wrap(at, RequestPart::Opening(plan), command)
+        let receipt = Some(ReceiptPart { at, request: self, part: RequestPart::Opening(plan) });
+        Command { receipt, ..command.unwrap_or_else(|| Operation::OpenReceipt.at(at)) }
     }
 
     /// A later entry of this request. A repetition gets the first reply.
     pub fn part(self, at: Time, index: u32, command: Command) -> Command {
-        self.wrap(at, RequestPart::Index(index), Some(command))
-    }
-
-    /// Keeps a [`Command::Packed`] outermost, where `apply` expects it.
-    fn wrap(self, at: Time, part: RequestPart, command: Option<Command>) -> Command {
-        let once = |command| Command::Once { at, request: self, part, command };
-        match command {
-            Some(Command::Packed { texts, command }) if texts.addition.is_some() => {
-                Command::Packed { texts, command: Box::new(once(Some(command))) }
-            }
-            other => once(other.map(Box::new)),
-        }
+        let receipt = Some(ReceiptPart { at, request: self, part: RequestPart::Index(index) });
+        Command { receipt, ..command }
     }
 }
 
@@ -114,15 +113,8 @@ impl Cluster {
         self.receipts.get(request)
     }
 
-    pub(super) fn apply_once(
-        &mut self,
-        at: Time,
-        request: RequestId,
-        part: &RequestPart,
-        command: Option<&Command>,
-        addition: Option<&Addition>,
-    ) -> Applied {
-        self.touched.0.clear();
+    pub(super) fn apply_once(&mut self, receipt: &ReceiptPart, command: &Command) -> Applied {
+        let &ReceiptPart { at, request, ref part } = receipt;
         let unchanged = |reply| Applied { reply, events: Vec::new() };
         if let Err(refusal) = self.require_version(CLUSTER_VERSION_FAULTS, "a request key") {
             return unchanged(Reply::Refused(refusal));
@@ -139,20 +131,11 @@ impl Cluster {
                 None => *index,
             },
         };
-        let Some(command) = command else { return unchanged(Reply::Done) };
-        let applied = self.apply_command(command, addition);
+        if command.operation == Operation::OpenReceipt {
+            return unchanged(Reply::Done);
+        }
+        let applied = self.apply_command(command);
         self.receipts.record(request, index, &applied.reply);
         applied
-    }
-}
-
-impl Command {
-    /// The command within a [`Command::Packed`] and a [`Command::Once`], or else this one.
-    pub fn unwrapped(&self) -> &Self {
-        match self {
-            Self::Packed { command, .. } => command.unwrapped(),
-            Self::Once { command: Some(command), .. } => command,
-            other => other,
-        }
     }
 }

@@ -4,8 +4,8 @@ use flurm_base::Span;
 
 use super::table::{AGE_MAX, BYTES_MAX, CLOCK_STEP_MAX, USER_BYTES_MAX};
 use super::*;
-use crate::Errno;
 use crate::test_support::{ALICE, Fixture};
+use crate::{Errno, Operation};
 
 fn id(uid: u32, number: usize) -> RequestId {
     RequestId::new(uid, RequestKey((number as u128).to_le_bytes()))
@@ -15,7 +15,7 @@ fn id(uid: u32, number: usize) -> RequestId {
 fn a_repeated_signal_is_queued_once_even_after_a_snapshot() {
     let mut site = Fixture::at(CLUSTER_VERSION_FAULTS - 1, 1);
     let (job, at) = (site.runs("n1"), site.now);
-    let signal = || Command::Kill { at, job, by: ALICE, signal: 10, flags: 1 };
+    let signal = || Operation::Kill { job, by: ALICE, signal: 10, flags: 1 }.at(at);
     let opening = |request: RequestId| request.opening(at, vec![7], Some(signal()));
     assert!(matches!(site.apply(&opening(id(1, 1))).reply, Reply::Refused(_)));
     site.finalize(crate::FORMAT_VERSION);

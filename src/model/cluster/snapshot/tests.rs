@@ -7,7 +7,7 @@ use flurm_base::JobId;
 use super::{LENGTH_BYTES, Record, SnapshotDecoder, SnapshotEncoder, Spec};
 use crate::codec::{self, HEADER_BYTES, KIND_SNAPSHOT};
 use crate::test_support::{ALICE, Fixture, spec};
-use crate::{ArrayRequest, Batch, Cluster, Command, JobChanges, JobSpec, TaskAct, TaskSet};
+use crate::{ArrayRequest, Batch, Cluster, JobChanges, JobSpec, Operation, TaskAct, TaskSet};
 
 const LARGE: usize = 100_000;
 
@@ -32,13 +32,9 @@ fn divided_array() -> Fixture {
     let array = ArrayRequest { tasks: tasks("0-50"), running_max: None, step: 1 };
     let array = fixture.try_submit(JobSpec { array: Some(Box::new(array)), ..large("") }).unwrap();
     let act = TaskAct::Update(Box::new(JobChanges { nice: Some(1), ..JobChanges::default() }));
-    fixture.apply(&Command::OfTasks {
-        at: fixture.now,
-        by: ALICE,
-        array,
-        tasks: Some(tasks("1-50")),
-        act,
-    });
+    fixture.apply(
+        &Operation::OfTasks { by: ALICE, array, tasks: Some(tasks("1-50")), act }.at(fixture.now),
+    );
     assert_eq!(fixture.cluster.jobs_count(), 51);
     fixture
 }
@@ -174,13 +170,9 @@ fn a_snapshot_decodes_from_any_split_and_only_when_whole() {
     fixture.runs("n1");
     fixture.submits();
     let text = Some(String::from("# nothing"));
-    fixture.apply(&Command::SetCrontab {
-        at: fixture.now,
-        by: ALICE,
-        uid: 7,
-        text,
-        specs: Vec::new(),
-    });
+    fixture.apply(
+        &Operation::SetCrontab { by: ALICE, uid: 7, text, specs: Vec::new() }.at(fixture.now),
+    );
     let bytes = fixture.cluster.snapshot();
     for size in [1, 7, 100] {
         let mut decoder = SnapshotDecoder::default();

@@ -6,13 +6,12 @@
 use flurm_base::JobId;
 
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::dependency::dependents::Settled;
+use crate::job::details::Cancelled;
 use crate::signals::SIGKILL;
-use crate::values::Cancelled;
 use crate::{
-    Actor, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Job, JobBase, JobChanges, Refusal, Reply,
-    TaskAct, TaskOutcome, TaskSet, TresChanges, annotation,
+    Actor, CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Errno, Event, Job, JobBase,
+    JobChanges, Refusal, Reply, TaskAct, TaskOutcome, TaskSet, TresChanges,
 };
 
 impl Cluster {
@@ -105,7 +104,7 @@ impl Cluster {
         if selected.count() == all.count() || !divides && self.version() >= CLUSTER_VERSION_LIMITS {
             let refusal = self.act_on(cx, by, id, act).err();
             if refusal.is_none() && matches!(act, TaskAct::Kill { .. }) {
-                self.set_annotation::<annotation::CancelledTasks>(cx.at, id, Cancelled::All);
+                self.change_details(cx.at, id, |it| it.set_cancelled_tasks(Some(Cancelled::All)));
             }
             return vec![TaskOutcome { tasks: all, refusal }];
         }
@@ -138,7 +137,7 @@ impl Cluster {
         tasks: &TaskSet,
     ) -> Option<Refusal> {
         if !flurm_base::planted::is("model_forgets_cancelled_tasks") {
-            self.set_annotation::<annotation::CancelledTasks>(cx.at, id, Cancelled::Some);
+            self.change_details(cx.at, id, |it| it.set_cancelled_tasks(Some(Cancelled::Some)));
         }
         self.change_job(cx.at, id, |job, _| {
             let array = job.array.as_mut().expect("a meta record belongs to an array");
@@ -169,7 +168,7 @@ impl Job {
     /// ones from it.
     pub fn has_lost_all_tasks(&self) -> bool {
         self.base.is_terminal()
-            && self.spec.requests.get::<annotation::CancelledTasks>() == Some(Cancelled::All)
+            && self.spec.requests.details.cancelled_tasks == Some(Cancelled::All)
     }
 }
 

@@ -4,7 +4,7 @@ use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Fixture, spec};
 use crate::{
-    ArrayRequest, Command, Errno, JobBase, JobChanges, JobSpec, PriorityChange, Reason, Reply,
+    ArrayRequest, Errno, JobBase, JobChanges, JobSpec, Operation, PriorityChange, Reason, Reply,
     StartRefusal, TaskAct, TaskSet,
 };
 
@@ -24,7 +24,7 @@ impl Fixture {
 
     fn act_on_tasks(&mut self, array: JobId, which: Option<&str>, act: TaskAct) -> Vec<String> {
         let (at, which) = (self.now, which.map(tasks));
-        let command = Command::OfTasks { at, by: ALICE, array, tasks: which, act };
+        let command = Operation::OfTasks { by: ALICE, array, tasks: which, act }.at(at);
         let Reply::Tasks { outcomes, .. } = self.apply(&command).reply else { panic!("no tasks") };
         let text = |outcome: &crate::TaskOutcome| match &outcome.refusal {
             None => outcome.tasks.to_string(),
@@ -147,7 +147,7 @@ fn cancel_drops_pending_tasks_and_terminates_running_ones() {
     assert_eq!(fixture.job(id).base, JobBase::Cancelled);
     assert_eq!(fixture.job(id).name_in_words(), "1_[4-7]");
     let (at, array) = (fixture.now, JobId(99));
-    let command = Command::OfTasks { at, by: ALICE, array, tasks: None, act: kill() };
+    let command = Operation::OfTasks { by: ALICE, array, tasks: None, act: kill() }.at(at);
     assert_eq!(fixture.apply(&command).reply, Reply::Refused(Errno::InvalidJobId.into()));
 }
 
@@ -212,7 +212,7 @@ fn the_record_with_the_array_id_is_purged_last() {
     assert_eq!(known(&fixture).len(), 2);
     for left in [1, 0] {
         fixture.passes(600);
-        fixture.apply(&Command::Purge { at: fixture.now });
+        fixture.apply(&Operation::Purge.at(fixture.now));
         assert_eq!(known(&fixture).len(), left, "{:?}", fixture.names());
         assert!(left == 0 || known(&fixture) == [array]);
     }
@@ -238,7 +238,7 @@ fn the_end_of_a_task_costs_the_same_in_any_array() {
         let any = fixture.try_submit(dependent).expect("the dependent is accepted");
         let kill = |tasks| {
             let act = TaskAct::Kill { signal: 9, flags: 0 };
-            Command::OfTasks { at: fixture.now, by: ALICE, array: id, tasks, act }
+            Operation::OfTasks { by: ALICE, array: id, tasks, act }.at(fixture.now)
         };
         let (first, all) = (kill(Some(tasks("1"))), kill(None));
         let (_, work) = flurm_base::work::limit(u64::MAX, || fixture.cluster.apply(&first));
@@ -261,9 +261,9 @@ fn requeue_mail_of_an_array_is_sent_at_its_end() {
     fixture.requeues(first);
     fixture.epilog(first, "n1");
     fixture.cancels(first, ALICE);
-    assert!(fixture.job(first).letters.is_empty());
+    assert!(fixture.job(first).pending_mail.is_empty());
     fixture.cancels(last, ALICE);
-    let kinds: Vec<_> = fixture.job(last).letters.iter().map(|event| event.kind).collect();
+    let kinds: Vec<_> = fixture.job(last).pending_mail.iter().map(|event| event.kind).collect();
     assert_eq!(kinds, [crate::mail_types::REQUEUE]);
 }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use flurm_base::{JobId, Time};
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Start, StartRefusal, TaskSet, annotation,
+    CLUSTER_VERSION_DETAILS, Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Start,
+    StartRefusal, TaskSet,
 };
 
 impl Cluster {
@@ -52,17 +52,15 @@ impl Cluster {
         if let Some(array) =
             array.filter(|it| self.jobs.contains_key(it) && !self.has_lost_task(*it))
         {
-            self.change_details(at, array, |details| details.has_purged_failure = true);
+            self.change_history(at, array, |history| history.has_purged_failure = true);
         }
     }
 
     /// Whether an array has an unsuccessful task without a record: a purged one, or one that was cancelled
     /// before it got one.
     pub fn has_lost_task(&self, array: JobId) -> bool {
-        self.details(array).is_some_and(|details| details.has_purged_failure)
-            || self
-                .job(array)
-                .is_some_and(|job| job.spec.requests.has::<annotation::CancelledTasks>())
+        self.job_history(array).is_some_and(|history| history.has_purged_failure)
+            || self.job(array).is_some_and(|job| job.details().cancelled_tasks.is_some())
     }
 
     /// How many tasks the scheduler may start from a record; 1 for a job that is not an array.
@@ -149,7 +147,7 @@ impl Cluster {
         array.undivided = TaskSet::default();
         array.task = Some(task);
         self.add_job(at, own);
-        self.job_details.extend(self.details(id).cloned().map(|details| (new, details)));
+        self.job_histories.extend(self.job_history(id).cloned().map(|history| (new, history)));
         cx.events.push(Event::JobChanged(new));
         Ok(new)
     }

@@ -32,7 +32,7 @@ impl Deferred {
 }
 
 impl Cluster {
-    /// Whether [`crate::Command::EvaluateDependencies`] is due.
+    /// Whether [`crate::Operation::EvaluateDependencies`] is due.
     pub fn has_deferred_dependencies(&self) -> bool {
         !self.deferred.jobs.is_empty()
     }

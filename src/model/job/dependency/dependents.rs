@@ -7,12 +7,12 @@ use flurm_base::{JobId, Time, work};
 use imbl::{OrdMap, OrdSet};
 
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::array::Tally;
 use crate::job::dependency::{Progress, evaluate};
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Dependencies, Dependency, DependencyKind, DependencyState,
-    DependencyTasks, Errno, Event, Hold, Job, JobBase, JobFlags, Reason, Refusal, compat_rules,
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Dependencies, Dependency,
+    DependencyKind, DependencyState, DependencyTasks, Errno, Event, Hold, Job, JobBase, JobFlags,
+    Reason, Refusal, legacy,
 };
 
 /// Maximum search depth for circular dependencies (`max_depend_depth`).
@@ -92,7 +92,7 @@ impl Cluster {
     ) -> Result<Option<Dependencies>, Refusal> {
         let Some(depends) = self.parse_dependencies(text)? else { return Ok(None) };
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::read_dependencies(self, id, release, depends);
+            return legacy::rules::read_dependencies(self, id, release, depends);
         }
         if depends.any && super::split(text).len() > text.split('?').count() {
             return Err(Refusal::new(Errno::Dependency, "`,` and `?` cannot be combined"));
@@ -176,7 +176,7 @@ impl Cluster {
     /// replica. Breadth-first, so that a job is visited at its smallest depth.
     fn reached(&self, from: &Dependencies) -> (BTreeSet<(JobId, bool)>, u64) {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::reached(self, from);
+            return legacy::rules::reached(self, from);
         }
         let counts = |job: &&Job| !job.base.is_terminal();
         let mut visited: BTreeSet<_> = from.list.iter().map(|one| self.target_of(one)).collect();
@@ -205,7 +205,7 @@ impl Cluster {
     /// Re-evaluates a job's dependencies. The job may become eligible, be split or be cancelled.
     pub(crate) fn evaluate_dependencies(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::evaluate_dependencies(self, cx, id);
+            return legacy::rules::evaluate_dependencies(self, cx, id);
         }
         let at = cx.at;
         self.split_corresponding(cx, id, self.jobs[&id].base == JobBase::Pending);

@@ -5,7 +5,7 @@ use flurm_base::{JobId, Rng, fnv1a, work};
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Actor, CLUSTER_VERSION_LIMITS, Command, FORMAT_VERSION, Job, JobBase, JobChanges, JobFlags,
-    JobSpec, Reply,
+    JobSpec, Operation, Reply,
 };
 
 /// Two names with the same FNV-1a hash.
@@ -22,7 +22,7 @@ fn submission(fixture: &Fixture, uid: u32, name: &str, is_singleton: bool) -> Co
     let mut spec = JobSpec { uid, name: name.to_owned(), ..spec() };
     spec.requests.dependency = is_singleton.then(|| String::from("singleton"));
     let by = Actor { uid, privileged: false };
-    Command::Submit { at: fixture.now, key: None, by, spec: Box::new(spec) }
+    Operation::submit(None, by, Box::new(spec)).at(fixture.now)
 }
 
 /// sbatch(1): a singleton waits for the previously launched jobs with the same name and user.
@@ -78,7 +78,7 @@ fn a_singleton_waits_exactly_while_a_job_of_its_name_and_user_is_ahead() {
             let before = fixture.cluster.clone();
             draw_step(&mut rng, &mut fixture, version);
             while fixture.cluster.has_deferred_dependencies() {
-                fixture.apply(&Command::EvaluateDependencies { at: fixture.now });
+                fixture.apply(&Operation::EvaluateDependencies.at(fixture.now));
             }
             for job in fixture.cluster.jobs().filter(|job| job.base == JobBase::Pending) {
                 let is_singleton = job.spec.requests.dependency.is_some();
@@ -107,7 +107,7 @@ fn the_work_of_a_chain_of_singletons_does_not_grow_with_the_queue() {
             }
         }
         let cancel =
-            Command::Kill { at: fixture.now, job: JobId(1), by: ROOT, signal: 9, flags: 0 };
+            Operation::Kill { job: JobId(1), by: ROOT, signal: 9, flags: 0 }.at(fixture.now);
         let commands = [submission(&fixture, ALICE.uid, "chain", true), cancel];
         let work = commands.map(|it| work::limit(u64::MAX, || fixture.cluster.apply(&it)).1);
         let waits = [3, 5].map(|id| fixture.job(JobId(id)).depends.is_some());

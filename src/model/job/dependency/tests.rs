@@ -174,7 +174,7 @@ fn array_dependency_remembers_purged_failures() {
     fixture.begins(id);
     fixture.finishes(JobId(4), "n1", 256);
     fixture.passes(301);
-    fixture.apply(&crate::Command::Purge { at: fixture.now });
+    fixture.apply(&crate::Operation::Purge.at(fixture.now));
     assert!(fixture.cluster.job(JobId(4)).is_none(), "the failed task is purged");
     let (later, on_failure) =
         (fixture.submit_dependent("afterok:1"), fixture.submit_dependent("afternotok:1"));
@@ -392,7 +392,7 @@ fn cancelling_many_tasks_does_not_evaluate_each_dependent_for_each_task() {
         (0..60).map(|_| fixture.submit_dependent(&format!("afterany:{id}"))).collect();
     let of_tasks = |fixture: &Fixture, tasks: &str, act| {
         let tasks = TaskSet::parse(tasks, 1001).ok();
-        crate::Command::OfTasks { at: fixture.now, by: ALICE, array: id, tasks, act }
+        crate::Operation::OfTasks { by: ALICE, array: id, tasks, act }.at(fixture.now)
     };
     let kill = || crate::TaskAct::Kill { signal: 9, flags: 0 };
     fixture.apply(&of_tasks(&fixture, "0-59", crate::TaskAct::Update(Box::default())));
@@ -431,7 +431,7 @@ fn a_cascade_is_spread_over_commands_and_has_the_same_outcome() {
     flurm_base::work::limit(3_000, || fixture.cancels(first, ALICE));
     fixture.cluster = Cluster::restore(&fixture.cluster.snapshot()).expect("readable");
     while fixture.cluster.has_deferred_dependencies() {
-        let next = crate::Command::EvaluateDependencies { at: fixture.now };
+        let next = crate::Operation::EvaluateDependencies.at(fixture.now);
         flurm_base::work::limit(6_000, || fixture.cluster.apply(&next));
     }
     assert_eq!(outcome(&fixture), outcome(&at_once));
@@ -443,8 +443,8 @@ fn a_job_is_not_purged_before_its_deferred_dependents_have_seen_it() {
     let (mut fixture, first, _) = cascade(Some(0));
     fixture.cancels(first, ALICE);
     fixture.passes(86_400);
-    fixture.apply(&crate::Command::Purge { at: fixture.now });
+    fixture.apply(&crate::Operation::Purge.at(fixture.now));
     assert!(fixture.cluster.job(first).is_some());
-    fixture.apply(&crate::Command::EvaluateDependencies { at: fixture.now });
+    fixture.apply(&crate::Operation::EvaluateDependencies.at(fixture.now));
     assert_eq!(fixture.job(JobId(first.0 + 1)).base, JobBase::Cancelled);
 }

@@ -10,9 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Attribution;
 use crate::cluster::apply::Context;
-use crate::{
-    Cluster, Job, Node, NodeAllocationState, NodeName, Reply, Start, annotation, extension,
-};
+use crate::{Cluster, Job, Node, NodeAllocationState, NodeName, Reply, Start};
 
 /// The first version of flurmd, as major and minor number, that has leases.
 const FIRST_VERSION: (u32, u32) = (0, 3);
@@ -21,7 +19,6 @@ const SLURM_MAJOR_MIN: u32 = 14;
 
 /// A node of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LeaseHolder {
     /// Job ID.
     pub job: JobId,
@@ -40,7 +37,6 @@ impl LeaseHolder {
 
 /// A node that renews another's lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Witness {
     /// Its name.
     pub node: NodeName,
@@ -52,7 +48,6 @@ pub struct Witness {
 
 /// The part of one node in the leases of an attempt. Stored in node records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LeaseTerms {
     /// How long a grant lasts, from the moment at which it was requested.
     pub duration: Span,
@@ -113,7 +108,7 @@ fn has_leases(node: &Node) -> bool {
 impl Job {
     /// The duration of the current attempt's leases, if it has any.
     pub fn lease(&self) -> Option<Span> {
-        self.spec.requests_expediting().then(|| self.spec.requests.get::<annotation::Lease>())?
+        self.spec.requests_expediting().then(|| self.spec.requests.details.lease)?
     }
 
     /// Whether a node has yet to get its first lease. No process of the attempt may start until then.
@@ -170,9 +165,16 @@ impl Cluster {
                 && !job.spec.is_external()
                 && start.placements.iter().all(|it| has_leases(&self.nodes[&it.node]))
         };
-        let duration = self.applied_setting::<extension::JobLease>().filter(|it| *it > 0);
+        let duration = self
+            .settings
+            .expedited
+            .lease_s
+            .filter(|_| crate::legacy::rules::has_leases(self))
+            .filter(|it| *it > 0);
         if let Some(duration) = duration.filter(|_| is_wanted && is_possible()) {
-            self.set_annotation::<annotation::Lease>(at, start.job, Span::secs(duration.into()));
+            self.change_details(at, start.job, |it| {
+                it.set_lease(Some(Span::secs(duration.into())))
+            });
         }
     }
 

@@ -12,10 +12,8 @@ mod tests;
 use flurm_base::{JobId, Time};
 
 use crate::job::control::mark_requeue_hold;
-use crate::values::Expediting;
-use crate::{
-    Cluster, Job, JobBase, JobFlags, JobSpec, NodeName, Reason, RequeueFlags, annotation, extension,
-};
+use crate::job::details::Expediting;
+use crate::{Cluster, Job, JobBase, JobFlags, JobSpec, NodeName, Reason, RequeueFlags};
 
 /// Whether a job failure is attributed to the node on which it occurred.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +35,7 @@ impl JobSpec {
 
     /// Whether the job is between an expedited requeue and its next start.
     pub fn is_expediting(&self) -> bool {
-        self.requests_expediting() && self.requests.has::<annotation::Expediting>()
+        self.requests_expediting() && self.requests.details.expediting.is_some()
     }
 }
 
@@ -51,7 +49,7 @@ impl Job {
 impl Cluster {
     /// Whether `enable_expedited_requeue` is in force.
     pub fn expedites(&self) -> bool {
-        self.applied_setting::<extension::ExpeditedRequeue>().is_some()
+        self.settings.expedited.is_enabled && crate::legacy::rules::heeds_fabric(self)
     }
 
     /// The expediting jobs that wait for an epilog, each with the indexes of the nodes that it has
@@ -76,7 +74,7 @@ impl Cluster {
     /// Marks a job that is about to be requeued, if it has asked for expediting.
     pub(super) fn begin_expediting(&mut self, at: Time, id: JobId) {
         if self.may_expedite(&self.jobs[&id]) {
-            self.set_annotation::<annotation::Expediting>(at, id, Expediting::Begun);
+            self.change_details(at, id, |it| it.set_expediting(Some(Expediting::Begun)));
         }
     }
 
@@ -101,7 +99,7 @@ impl Cluster {
             self.change_job(at, id, |job, _| job.failed_node = Some(node.clone()));
             self.record_failed_node(at, id);
         }
-        self.set_annotation::<annotation::Expediting>(at, id, Expediting::NodeFault);
+        self.change_details(at, id, |it| it.set_expediting(Some(Expediting::NodeFault)));
         if is_first {
             self.keep_nodes(at, id);
         }
@@ -110,16 +108,22 @@ impl Cluster {
     /// Decides the next attempt of a job that is cleaned up. An expediting one is held, unless a node
     /// was at fault (`batch_requeue_fini`).
     pub(super) fn expedite_or_hold(&mut self, at: Time, id: JobId) {
-        if self.jobs[&id].spec.requests_expediting() {
-            self.remove_annotation::<annotation::Lease>(at, id);
-            self.remove_annotation::<annotation::PreviousNodes>(at, id);
+        let (spec, details) = (&self.jobs[&id].spec, self.jobs[&id].details());
+        if spec.requests_expediting()
+            && (details.lease.is_some() || details.previous_nodes.is_some())
+        {
+            self.change_job(at, id, |job, _| {
+                job.details_mut().set_lease(None);
+                job.details_mut().set_previous_nodes(None);
+            });
         }
         let job = &self.jobs[&id];
         if !job.spec.is_expediting() {
             return;
         }
         let has_fault = has_node_fault(&job.spec);
-        let most = self.applied_setting::<extension::ExpeditedRequeueMax>();
+        let most =
+            self.settings.expedited.restarts_max.filter(|_| crate::legacy::rules::has_leases(self));
         if has_fault && most.is_none_or(|most| job.restarts <= most) {
             flurm_base::sometimes!("a requeued job went to the head of the queue");
             self.remember_nodes(at, id);
@@ -137,13 +141,18 @@ impl Cluster {
     }
 
     pub(super) fn end_expediting(&mut self, at: Time, id: JobId) {
-        if self.jobs[&id].spec.requests_expediting() {
-            self.remove_annotation::<annotation::Expediting>(at, id);
-            self.remove_annotation::<annotation::KeptNodes>(at, id);
+        let (spec, details) = (&self.jobs[&id].spec, self.jobs[&id].details());
+        if spec.requests_expediting()
+            && (details.expediting.is_some() || details.kept_nodes.is_some())
+        {
+            self.change_job(at, id, |job, _| {
+                job.details_mut().set_expediting(None);
+                job.details_mut().set_kept_nodes(None);
+            });
         }
     }
 }
 
 fn has_node_fault(spec: &JobSpec) -> bool {
-    spec.requests.get::<annotation::Expediting>() == Some(Expediting::NodeFault)
+    spec.requests.details.expediting == Some(Expediting::NodeFault)
 }

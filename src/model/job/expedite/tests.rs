@@ -5,28 +5,31 @@ use flurm_base::{JobId, Span};
 use super::lease::witness_offsets;
 use crate::test_support::{ALICE, Fixture, config, facts, name, spec};
 use crate::{
-    ClusterAct, Command, Extension, JobChanges, JobSpec, LeaseHolder, NodeFacts, Reason, Reply,
-    Size,
+    ClusterAct, JobChanges, JobSpec, LeaseHolder, NodeFacts, Operation, Reason, Reply, Size,
 };
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 fn act(fixture: &mut Fixture, act: ClusterAct) -> Reply {
-    fixture.apply(&Command::OfCluster { at: fixture.now, act }).reply
+    fixture.apply(&Operation::OfCluster { act }.at(fixture.now)).reply
 }
 
 /// Four nodes, of which n3 runs a daemon of `version`.
 fn cluster(version: &str) -> Fixture {
     let (mut fixture, mut config) = (Fixture::new(4), config(4));
-    config.settings.extend(Extension::ExpeditedRequeue, "", "");
-    config.settings.extend(Extension::JobLease, "", "10");
-    config.settings.extend(Extension::ReplacementWait, "", "60");
-    config.settings.extend(Extension::ExpeditedRequeueMax, "", "1");
+    config.settings.expedited = crate::ExpeditedRules {
+        is_enabled: true,
+        lease_s: Some(10),
+        replacement_wait_s: Some(60),
+        restarts_max: Some(1),
+    };
     fixture.configure(config);
     for (node, version) in [("n1", "0.3.0"), ("n2", "1.0.0"), ("n3", version), ("n4", "0.10.1")] {
         let facts = Box::new(NodeFacts { version: Some(version.into()), ..facts() });
         let (at, node) = (fixture.now, name(node));
-        fixture.apply(&Command::NodeRegistered { at, node, facts, running: Vec::new() });
+        fixture.apply(
+            &Operation::NodeRegistered { node, facts, running: Vec::new(), features: None }.at(at),
+        );
     }
     fixture
 }
@@ -89,7 +92,7 @@ fn the_script_waits_for_every_lease_and_the_job_cannot_shrink() {
     for node in NODES {
         assert!(!fixture.orders().contains(&"launch 1 n1".to_owned()));
         let (at, attempt) = (fixture.now, fixture.attempt(job));
-        fixture.apply(&Command::NodePrepared { at, job, attempt, node: name(node), errno: 0 });
+        fixture.apply(&Operation::NodePrepared { job, attempt, node: name(node), errno: 0 }.at(at));
     }
     assert_eq!(fixture.orders(), ["launch 1 n1"]);
     let shrink = JobChanges { nodes_required: Some(vec![name("n1")]), ..JobChanges::default() };

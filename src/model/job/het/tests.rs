@@ -4,13 +4,17 @@ use flurm_base::{JobId, RequestKey, Span};
 
 use crate::test_support::{ALICE, Fixture, ROOT, facts, name, spec};
 use crate::{
-    Command, Errno, JobChanges, JobSpec, Limit, NodeFacts, NodeStateChange, PowerStep,
+    Errno, JobChanges, JobSpec, Limit, NodeFacts, NodeStateChange, Operation, PowerStep,
     PriorityChange, Reason, Reply, RequeueFlags, StartRefusal, TaskAct, Warning,
 };
 
 fn submit(fixture: &mut Fixture, specs: Vec<JobSpec>) -> Reply {
     let (at, key) = (fixture.now, Some(RequestKey([7; 16])));
-    fixture.apply(&Command::SubmitHet { at, key, by: ALICE, specs, client: None }).reply
+    fixture
+        .apply(
+            &Operation::SubmitHet { key, by: ALICE, specs, client: None, submit_key: None }.at(at),
+        )
+        .reply
 }
 
 /// A leader with a script and two components without.
@@ -42,7 +46,7 @@ fn states(fixture: &Fixture, ids: &[JobId]) -> Vec<String> {
 
 fn acts(fixture: &mut Fixture, leader: JobId, act: TaskAct) -> Reply {
     let at = fixture.now;
-    fixture.apply(&Command::OfHet { at, by: ALICE, leader, act }).reply
+    fixture.apply(&Operation::OfHet { by: ALICE, leader, act }.at(at)).reply
 }
 
 fn clean_up(fixture: &mut Fixture, ids: &[JobId]) {
@@ -74,7 +78,7 @@ fn the_script_waits_until_no_component_is_configuring() {
     for job in ids {
         assert!(fixture.orders().iter().all(|order| order.starts_with("Prolog")));
         let (at, attempt, program) = (fixture.now, fixture.attempt(job), crate::JobProgram::Prolog);
-        fixture.apply(&Command::ProgramRan { at, job, attempt, program, failed: false });
+        fixture.apply(&Operation::ProgramRan { job, attempt, program, failed: false }.at(at));
     }
     assert_eq!(fixture.orders(), ["launch 1 n1"]);
 }
@@ -224,13 +228,13 @@ fn components_are_purged_once_all_have_finished() {
     fixture.passes(10_000);
     assert_eq!(fixture.cluster.purge_next(), None);
     let at = fixture.now;
-    fixture.apply(&Command::Purge { at });
+    fixture.apply(&Operation::Purge.at(at));
     assert_eq!(fixture.cluster.jobs().count(), 3);
     fixture.ends(ids[0], "n1", 0);
     clean_up(&mut fixture, &ids);
     fixture.passes(10_000);
     let at = fixture.now;
-    fixture.apply(&Command::Purge { at });
+    fixture.apply(&Operation::Purge.at(at));
     assert_eq!(fixture.cluster.jobs().count(), 0);
 }
 
@@ -243,7 +247,7 @@ fn waiting_for_boot() -> (Fixture, Vec<JobId>) {
     fixture.operator("n3", NodeStateChange::PowerDown);
     for step in [PowerStep::Suspend, PowerStep::Asleep] {
         fixture.passes(100);
-        fixture.apply(&Command::Power { at: fixture.now, step, nodes: vec![name("n3")] });
+        fixture.apply(&Operation::Power { step, nodes: vec![name("n3")] }.at(fixture.now));
     }
     let mut specs = three();
     for spec in &mut specs {
@@ -256,7 +260,7 @@ fn waiting_for_boot() -> (Fixture, Vec<JobId>) {
         ids.iter().zip(["n1", "n2", "n3"]).map(|(id, node)| fixture.start_of(*id, &[node]));
     fixture.schedule(starts.collect());
     let (at, step) = (fixture.now, PowerStep::Resume);
-    fixture.apply(&Command::Power { at, step, nodes: vec![name("n3")] });
+    fixture.apply(&Operation::Power { step, nodes: vec![name("n3")] }.at(at));
     assert!(fixture.cluster.is_configuring(fixture.job(job)));
     (fixture, ids)
 }
@@ -268,8 +272,8 @@ fn time_limit_counts_from_the_boot_of_the_last_component() {
     let at = fixture.now;
     for &job in &ids {
         let attempt = fixture.attempt(job);
-        fixture.apply(&Command::Warn { at, job, attempt });
-        fixture.apply(&Command::TimeLimitReached { at, job, attempt });
+        fixture.apply(&Operation::Warn { job, attempt }.at(at));
+        fixture.apply(&Operation::TimeLimitReached { job, attempt }.at(at));
         assert_eq!((fixture.state(job).as_str(), fixture.job(job).signals.len()), ("Running", 0));
     }
     assert_eq!(fixture.cluster.time_limits_reached(at).count(), 0);
@@ -291,7 +295,7 @@ fn failed_boot_of_a_component_is_a_node_failure_of_all() {
     let (mut fixture, ids) = waiting_for_boot();
     fixture.passes(70);
     let (at, step) = (fixture.now, PowerStep::Late);
-    fixture.apply(&Command::Power { at, step, nodes: vec![name("n3")] });
+    fixture.apply(&Operation::Power { step, nodes: vec![name("n3")] }.at(at));
     for job in ids[..2].iter().map(|id| fixture.job(*id)) {
         assert_eq!((job.reason, &job.failed_node), (Reason::NodeDown, &Some(name("n3"))));
     }

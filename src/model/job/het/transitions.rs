@@ -7,13 +7,12 @@ use flurm_base::{JobId, RequestKey};
 use super::{COMPONENTS_MAX, Het};
 use crate::cluster::Accepted;
 use crate::cluster::apply::{Context, Events, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::lifecycle::Ending;
 use crate::signals::SIGKILL;
 use crate::{
-    Actor, AllocClient, CLUSTER_VERSION_LIMITS, Chosen, Cluster, Errno, Event, Job, JobBase,
-    JobSpec, JobSteps, Node, NodeName, Reason, Refusal, Reply, RequeueFlags, Start, StartRefusal,
-    TaskAct,
+    Actor, AllocClient, CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Chosen, Cluster, Errno,
+    Event, Job, JobBase, JobSpec, JobSteps, Node, NodeName, Reason, Refusal, Reply, RequeueFlags,
+    Start, StartRefusal, TaskAct,
 };
 
 /// State restored if a component fails to start.
@@ -23,7 +22,7 @@ struct Checkpoint {
     nodes: Vec<Node>,
     run_times: crate::run_times::RunTimes,
     submitted_requests: imbl::OrdMap<JobId, crate::shape::request::SubmittedRequest>,
-    details: imbl::OrdMap<JobId, crate::job::details::Details>,
+    histories: imbl::OrdMap<JobId, crate::job::history::History>,
     node_details: imbl::OrdMap<NodeName, crate::node::details::NodeDetails>,
     events: usize,
 }
@@ -101,6 +100,16 @@ impl Cluster {
         let requeue = settled[0].0.requeue;
         settled.iter_mut().for_each(|(spec, ..)| spec.requeue = requeue);
         let members = self.next_job_ids(specs.len())?;
+        if self.version() >= crate::CLUSTER_VERSION_ACCESS && self.enforces_limits() {
+            // Each component counts against the submit limits of the next. Only `apply` sees the
+            // submissions that have committed since the leader's decision.
+            let mut trial = self.clone();
+            for ((spec, partitions, _), id) in settled.iter().zip(&members) {
+                trial.apply_limits(&mut spec.clone())?;
+                let job = trial.new_job(at, *id, by, spec.clone(), partitions.clone());
+                trial.add_job(at, job);
+            }
+        }
         let leader = members[0];
         for ((offset, (spec, partitions, depends)), id) in (0u32..).zip(settled).zip(&members) {
             let mut job = self.new_job(at, *id, by, spec, partitions);
@@ -295,7 +304,7 @@ impl Cluster {
     /// its own prolog.
     fn ending_like(&self, job: &Job) -> Ending {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return crate::compat_rules::ending_like(job);
+            return crate::legacy::rules::ending_like(job);
         }
         Ending {
             base: job.base,
@@ -404,7 +413,7 @@ impl Cluster {
             steps: steps.collect(),
             run_times: self.run_times.clone(),
             submitted_requests: self.submitted_requests.clone(),
-            details: self.job_details.clone(),
+            histories: self.job_histories.clone(),
             node_details: self.node_details.clone(),
             events: events.len(),
         }
@@ -426,18 +435,11 @@ impl Cluster {
         }
         if self.version() >= CLUSTER_VERSION_DETAILS {
             self.run_times = before.run_times;
-            self.job_details = before.details;
+            self.job_histories = before.histories;
             self.node_details = before.node_details;
             self.submitted_requests = before.submitted_requests;
         }
         cx.events.truncate(before.events);
-    }
-}
-
-impl Context<'_> {
-    /// Whether the command cancels one pending component.
-    pub(crate) const fn is_for_component(&self) -> bool {
-        matches!(self.addition, Some(crate::Addition::Component))
     }
 }
 

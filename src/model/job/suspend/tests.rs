@@ -3,7 +3,7 @@
 use flurm_base::{JobId, Time};
 
 use crate::test_support::{ALICE, Fixture, NODE_CPUS, name, spec};
-use crate::{Command, Errno, JobSpec, Limit, Order, Reply, Size};
+use crate::{Errno, JobSpec, Limit, Operation, Order, Reply, Size};
 
 fn whole(fixture: &mut Fixture) -> JobId {
     let size = Size { cpus_min: NODE_CPUS, ..spec().size };
@@ -29,7 +29,7 @@ fn starts_whole(fixture: &mut Fixture) -> JobId {
 
 fn confirm(fixture: &mut Fixture, id: JobId, sequence: u32) -> Reply {
     let (at, attempt, node) = (fixture.now, fixture.attempt(id), name("n1"));
-    fixture.apply(&Command::SuspensionTold { at, job: id, attempt, node, sequence }).reply
+    fixture.apply(&Operation::SuspendConfirmed { job: id, attempt, node, sequence }.at(at)).reply
 }
 
 fn refused(errno: Errno) -> Reply {
@@ -105,7 +105,7 @@ fn its_time_limit_does_not_run() {
     assert_eq!(fixture.cluster.time_limit_next(), None);
     fixture.passes(5_000);
     let (at, attempt) = (fixture.now, fixture.attempt(id));
-    let late = Command::TimeLimitReached { at, job: id, attempt };
+    let late = Operation::TimeLimitReached { job: id, attempt }.at(at);
     assert_eq!(fixture.apply(&late).reply, Reply::Stale);
     fixture.resumes(id);
     assert_eq!(fixture.cluster.time_limit_next(), after(5_600));
@@ -117,7 +117,7 @@ fn its_time_limit_does_not_run() {
     assert_eq!(fixture.cluster.time_limit_next(), after(5_601));
     fixture.passes(490);
     let (at, attempt) = (fixture.now, fixture.attempt(id));
-    let reached = Command::TimeLimitReached { at, job: id, attempt };
+    let reached = Operation::TimeLimitReached { job: id, attempt }.at(at);
     assert_eq!(fixture.apply(&reached).reply, Reply::Done);
     assert_eq!(fixture.state(id), "Timeout+COMPLETING");
 }

@@ -5,10 +5,9 @@ use flurm_base::{AttemptId, JobId, Span, Time};
 use super::StopCause;
 use crate::JobFlags;
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Cluster, Errno, Event, JobBase, Launch, NodeAllocationState, NodeName, Order, Refusal, Reply,
-    annotation,
+    CLUSTER_VERSION_DETAILS, Cluster, Errno, Event, JobBase, Launch, NodeAllocationState, NodeName,
+    Order, Refusal, Reply,
 };
 
 impl Cluster {
@@ -75,7 +74,7 @@ impl Cluster {
         let at = cx.at;
         self.change_job(at, id, |job, _| {
             job.base = JobBase::Running;
-            job.remove_annotation::<annotation::EndOffset>();
+            job.clear_end_offset();
             let begins = job.waits_to_begin();
             job.queue_suspend_orders(at, job.ran_before(), StopCause::Asked);
             if !begins {

@@ -58,7 +58,7 @@ impl Cluster {
         names.into_iter().filter_map(|name| self.nodes.get(name))
     }
 
-    /// Whether [`crate::Command::NodeLost`] would change the state. `timed_out` is the leader's
+    /// Whether [`crate::Operation::NodeLost`] would change the state. `timed_out` is the leader's
     /// verdict that the node has not responded for `SlurmdTimeout`.
     pub fn is_loss_due(&self, node: &Node, timed_out: bool) -> bool {
         // A node that an operator has fenced need not wait for the timeout to power down.

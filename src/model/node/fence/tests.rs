@@ -4,7 +4,7 @@ use flurm_base::{JobId, Span, Time};
 
 use crate::test_support::{ALICE, Fixture, config, name, spec};
 use crate::{
-    Cluster, Command, Errno, FenceKind, JobSpec, NodeStateChange, PowerStep, Refusal, Reply,
+    Cluster, Errno, FenceKind, JobSpec, NodeStateChange, Operation, PowerStep, Refusal, Reply,
     Requests,
 };
 
@@ -17,16 +17,16 @@ fn is_due(fixture: &Fixture) -> bool {
 }
 
 fn lose(fixture: &mut Fixture) -> Reply {
-    fixture.apply(&Command::NodeLost { at: fixture.now, node: name("n1") }).reply
+    fixture.apply(&Operation::NodeLost { node: name("n1") }.at(fixture.now)).reply
 }
 
 fn fence(fixture: &mut Fixture, since: Time, fence: FenceKind) -> Reply {
-    fixture.apply(&Command::NodeFenced { at: fixture.now, node: name("n1"), since, fence }).reply
+    fixture.apply(&Operation::NodeFenced { node: name("n1"), since, fence }.at(fixture.now)).reply
 }
 
 fn power(fixture: &mut Fixture, step: PowerStep) {
     assert_eq!(fixture.cluster.power_due(fixture.now).get(&step), Some(&vec![name("n1")]));
-    fixture.apply(&Command::Power { at: fixture.now, step, nodes: vec![name("n1")] });
+    fixture.apply(&Operation::Power { step, nodes: vec![name("n1")] }.at(fixture.now));
 }
 
 /// Starts a requeueable job on n1, which is then lost.

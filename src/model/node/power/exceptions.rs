@@ -7,7 +7,7 @@ use flurm_base::{Hostlist, Time, hostlist};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::apply::Outcome;
-use crate::{Cluster, Errno, Extension, NodeFlags, NodeName, PowerRules, Refusal};
+use crate::{Cluster, Errno, NodeFlags, NodeName, Overridable, PowerRules, Refusal};
 
 /// The longest list of exceptions, bytes.
 const TEXT_MAX: usize = 1 << 20;
@@ -16,7 +16,6 @@ const NODES_MAX: usize = 1 << 20;
 
 /// A change of a list of exceptions. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum ExceptionChange {
     /// `=`.
     Set(String),
@@ -28,17 +27,17 @@ pub enum ExceptionChange {
 
 impl PowerRules {
     /// The three lists.
-    pub const EXCEPTIONS: [Extension; 3] =
-        [Extension::SuspendExcNodes, Extension::SuspendExcParts, Extension::SuspendExcStates];
+    pub const EXCEPTIONS: [Overridable; 3] =
+        [Overridable::SuspendExcNodes, Overridable::SuspendExcParts, Overridable::SuspendExcStates];
 
     /// Reads one of [`Self::EXCEPTIONS`]. `sets` has the host list of each `NodeSet`.
-    pub fn set_exceptions(&mut self, kind: Extension, text: &str, sets: &[(String, String)]) {
-        if kind == Extension::SuspendExcNodes {
+    pub fn set_exceptions(&mut self, kind: Overridable, text: &str, sets: &[(String, String)]) {
+        if kind == Overridable::SuspendExcNodes {
             self.spared = excluded_nodes(text, sets);
-        } else if kind == Extension::SuspendExcParts {
+        } else if kind == Overridable::SuspendExcParts {
             let names = text.split(',').filter(|name| !name.is_empty());
             self.spared_partitions = names.map(|name| name.trim().into()).collect();
-        } else if kind == Extension::SuspendExcStates {
+        } else if kind == Overridable::SuspendExcStates {
             (self.spared_flags, self.spares_down) = excluded_states(text);
         }
     }
@@ -48,10 +47,10 @@ impl Cluster {
     pub(crate) fn change_suspend_exceptions(
         &mut self,
         at: Time,
-        kind: Extension,
+        kind: Overridable,
         change: &ExceptionChange,
     ) -> Outcome {
-        let current = self.extension(kind, "").unwrap_or_default();
+        let current = self.setting(kind, "").unwrap_or_default();
         let text = match change {
             ExceptionChange::Set(text) => text.clone(),
             ExceptionChange::Add(text) => combined(kind, current, text, true)?,
@@ -60,18 +59,18 @@ impl Cluster {
         if text.len() > TEXT_MAX {
             return Err(Refusal::new(Errno::NotSupported, format!("{} is too long", kind.key())));
         }
-        if kind == Extension::SuspendExcNodes {
+        if kind == Overridable::SuspendExcNodes {
             let lists = groups(&text).map(|group| group.split(':').next().unwrap_or(group));
             hosts(&lists.collect::<Vec<_>>().join(","))?;
         }
-        self.override_extension(at, (kind, ""), Some(text).filter(|text| !text.is_empty()))
+        self.override_setting(at, (kind, ""), Some(text).filter(|text| !text.is_empty()))
     }
 
     /// Writes the lists that `scontrol update` has changed into the settings.
     pub(crate) fn apply_suspend_exceptions(&mut self) {
         for ((kind, _), text) in &self.overrides {
             if PowerRules::EXCEPTIONS.contains(kind) {
-                let sets: Vec<_> = self.settings.listed_node_sets().cloned().collect();
+                let sets = self.settings.node_set_lists.clone();
                 self.settings.power.set_exceptions(*kind, text.as_deref().unwrap_or(""), &sets);
             }
         }
@@ -84,8 +83,8 @@ fn hosts(text: &str) -> Result<Hostlist, Refusal> {
 }
 
 /// Adds the entries of `other` to a list, or removes them.
-fn combined(kind: Extension, current: &str, other: &str, adds: bool) -> Result<String, Refusal> {
-    let is_of_nodes = kind == Extension::SuspendExcNodes;
+fn combined(kind: Overridable, current: &str, other: &str, adds: bool) -> Result<String, Refusal> {
+    let is_of_nodes = kind == Overridable::SuspendExcNodes;
     if is_of_nodes && (current.contains(':') || other.contains(':')) {
         let text = "a list with counts can only be replaced, with SuspendExcNodes=";
         return Err(Refusal::new(Errno::InvalidNodeName, text));
@@ -94,7 +93,7 @@ fn combined(kind: Extension, current: &str, other: &str, adds: bool) -> Result<S
         let words = text.split(',').filter(|word| !word.is_empty());
         Ok(match kind {
             _ if is_of_nodes => hosts(text)?.iter().collect(),
-            Extension::SuspendExcStates => words.map(str::to_ascii_lowercase).collect(),
+            Overridable::SuspendExcStates => words.map(str::to_ascii_lowercase).collect(),
             _ => words.map(str::to_owned).collect(),
         })
     };

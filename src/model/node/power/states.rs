@@ -146,3 +146,15 @@ impl Node {
         self.flags.set(NodeFlags::POWER_DOWN, true);
     }
 }
+
+impl crate::Cluster {
+    /// Whether a node counts against `max_powered_nodes`: it is up, or about to be powered up.
+    pub fn is_powered(&self, node: &Node) -> bool {
+        let is_off = node.flags.has(NodeFlags::POWERED_DOWN)
+            || node.flags.has(NodeFlags::POWERING_DOWN)
+            || node.base == NodeBase::Future;
+        !is_off
+            || node.flags.has(NodeFlags::POWER_UP)
+            || self.jobs_on(&node.conf.name).next().is_some()
+    }
+}

@@ -4,8 +4,8 @@ use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, spec};
 use crate::{
-    Command, Errno, InitialState, JobSpec, Limit, NodeChanges, NodeFacts, NodeFlags,
-    NodeStateChange, PowerProgram, PowerStep, Reply, ReturnToService, Size, next_states,
+    Errno, InitialState, JobSpec, Limit, NodeChanges, NodeFacts, NodeFlags, NodeStateChange,
+    Operation, PowerProgram, PowerStep, Reply, ReturnToService, Size, next_states,
 };
 
 /// A cluster that powers nodes down after five minutes.
@@ -25,7 +25,7 @@ fn apply_due(fixture: &mut Fixture) -> Vec<String> {
     let due = fixture.cluster.power_due(at);
     let act = |(step, nodes): (PowerStep, Vec<crate::NodeName>)| {
         let text = format!("{step:?} {}", nodes.join(" "));
-        assert_eq!(fixture.apply(&Command::Power { at, step, nodes }).reply, Reply::Done);
+        assert_eq!(fixture.apply(&Operation::Power { step, nodes }.at(at)).reply, Reply::Done);
         text
     };
     due.into_iter().map(act).collect()
@@ -40,7 +40,9 @@ fn boots(fixture: &mut Fixture, node: &str) {
 fn reboots(fixture: &mut Fixture, node: &str, asap: bool, next_state: Option<u32>) -> Reply {
     let at = fixture.now;
     let node = name(node);
-    fixture.apply(&Command::Reboot { at, node, by: ROOT, asap, next_state, reason: None }).reply
+    fixture
+        .apply(&Operation::Reboot { node, by: ROOT, asap, next_state, reason: None }.at(at))
+        .reply
 }
 
 /// The base state and the flags, with Slurm's values.
@@ -148,8 +150,7 @@ fn an_idle_node_powers_down_and_a_job_powers_it_up() {
 fn a_job_whose_node_fails_to_boot_runs_the_epilog_on_the_others() {
     let mut fixture = with_power_saving(2);
     let details = crate::SettingDetails { has_epilog: true, ..Default::default() };
-    let command = Command::OfCluster { at: fixture.now, act: crate::ClusterAct::PurgeExpired };
-    fixture.apply(&command.with(crate::Addition::Settings(details)));
+    fixture.apply(&Operation::ReplaceSettingDetails { details: details.into() }.at(fixture.now));
     fixture.operator("n2", NodeStateChange::PowerDown);
     apply_due(&mut fixture);
     fixture.passes(31);
@@ -198,7 +199,8 @@ fn resume_timeout_requeues_jobs_at_once() {
     assert_eq!(fixture.orders(), ["ResumeFail n1"]);
     let (at, since) = (fixture.now, fixture.now);
     let nodes = vec![name("n1")];
-    let reported = Command::PowerTold { at, program: PowerProgram::ResumeFail, since, nodes };
+    let reported =
+        Operation::PowerProgramRan { program: PowerProgram::ResumeFail, since, nodes }.at(at);
     assert_eq!(fixture.apply(&reported).reply, Reply::Done);
     assert_eq!(fixture.apply(&reported).reply, Reply::Stale);
 }
@@ -223,12 +225,12 @@ fn a_node_that_an_operator_has_fenced_powers_down_before_the_timeout() {
     let mut fixture = with_power_saving(1);
     fixture.runs("n1");
     let at = fixture.now;
-    fixture.apply(&Command::NodeNotResponding { at, node: name("n1") });
+    fixture.apply(&Operation::NodeNotResponding { node: name("n1") }.at(at));
     fixture.operator("n1", NodeStateChange::Down);
     fixture.operator("n1", NodeStateChange::PowerDownForce);
     let cluster = &fixture.cluster;
     assert!(cluster.nodes_unconfirmed().any(|node| cluster.is_loss_due(node, false)));
-    fixture.apply(&Command::NodeLost { at, node: name("n1") });
+    fixture.apply(&Operation::NodeLost { node: name("n1") }.at(at));
     assert_eq!(apply_due(&mut fixture), ["Suspend n1"]);
 }
 
@@ -348,7 +350,7 @@ fn a_cloud_node_keeps_its_address_and_instance_until_it_is_powered_down() {
     let (mut fixture, _) = first_cloud_boot();
     let (address, instance) = (Some("10.0.0.1".into()), [Some("i-1".into()), None]);
     let changes = Box::new(NodeChanges { address, instance, ..NodeChanges::default() });
-    fixture.apply(&Command::UpdateNode { at: fixture.now, node: name("n1"), by: ROOT, changes });
+    fixture.apply(&Operation::UpdateNode { node: name("n1"), by: ROOT, changes }.at(fixture.now));
     let mut changed = config(1);
     (changed.settings.power.saves, changed.by_order) = (true, true);
     (changed.nodes[0].initial, changed.nodes[0].weight) = (InitialState::Cloud, 5);
@@ -449,6 +451,6 @@ fn reboot_requested_during_a_failed_power_up_follows_the_fail_program() {
     assert_eq!(apply_due(&mut fixture), ["Late n1"]);
     assert_eq!(apply_due(&mut fixture), [""; 0]);
     let (at, program, nodes) = (fixture.now, PowerProgram::ResumeFail, vec![name("n1")]);
-    fixture.apply(&Command::PowerTold { at, program, since: at, nodes });
+    fixture.apply(&Operation::PowerProgramRan { program, since: at, nodes }.at(at));
     assert_eq!(apply_due(&mut fixture), ["Reboot n1"]);
 }

@@ -6,10 +6,9 @@ use flurm_base::{JobId, Span, Time};
 
 use super::{PowerProgram, PowerStep, next_states};
 use crate::cluster::apply::{Context, Outcome};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Actor, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFacts, NodeFlags, NodeName, Order,
-    PartitionName, Refusal, Reply, compat_rules,
+    Actor, CLUSTER_VERSION_DETAILS, Cluster, Errno, JobFlags, Limit, Node, NodeBase, NodeFacts,
+    NodeFlags, NodeName, Order, PartitionName, Refusal, Reply, legacy,
 };
 
 /// The window for `SuspendRate` and `ResumeRate`.
@@ -18,7 +17,7 @@ const RATE_PERIOD: Span = Span::secs(60);
 const REBOOT_REQUESTED: &str = "reboot requested";
 
 impl Cluster {
-    /// Power transitions due at `now`, within the rate limits, for [`crate::Command::Power`].
+    /// Power transitions due at `now`, within the rate limits, for [`crate::Operation::Power`].
     pub fn power_due(&self, now: Time) -> BTreeMap<PowerStep, Vec<NodeName>> {
         let mut due: BTreeMap<PowerStep, Vec<NodeName>> = BTreeMap::new();
         let saves = self.settings.power.saves;
@@ -223,7 +222,7 @@ impl Cluster {
 
     fn take_power_step(&mut self, cx: &mut Context<'_>, step: PowerStep, name: &NodeName) {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::take_power_step(self, cx, step, name);
+            return legacy::rules::take_power_step(self, cx, step, name);
         }
         let (at, uid, rules) = (cx.at, self.settings.slurm_uid, &self.settings.power);
         let (idles, has_fail_program) = (rules.heals, rules.tells_failures);
@@ -289,7 +288,7 @@ impl Cluster {
     /// Whether a node's power state rules out a reboot. One that is powering up reboots afterwards.
     fn refuses_reboot(&self, node: &Node) -> bool {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::refuses_reboot(node);
+            return legacy::rules::refuses_reboot(node);
         }
         let reboots = NodeFlags::REBOOT_REQUESTED | NodeFlags::REBOOT_ISSUED;
         let leaves = NodeFlags::POWER_DOWN | NodeFlags::POWERING_DOWN | NodeFlags::POWERED_DOWN;

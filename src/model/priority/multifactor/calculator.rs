@@ -8,10 +8,9 @@ use flurm_conf::associations::{Qos, qos_flags};
 use super::inputs::Inputs;
 use super::{Multifactor, priority_flags};
 use crate::cluster::apply::PRIORITY_MAX;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::{
-    Amounts, CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, JobBase, Limit, PartitionConf,
-    PartitionName, annotation, compat_rules,
+    Amounts, CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Hold, Job, JobBase, Limit,
+    PartitionConf, PartitionName, legacy,
 };
 
 /// The weighted factors of a job's priority.
@@ -174,7 +173,7 @@ impl<'a> PriorityCalculator<'a> {
             ..Factors::default()
         };
         if self.cluster.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::factors(self, job, partition, rules, shared);
+            return legacy::rules::factors(self, job, partition, rules, shared);
         }
         let requested = || self.weighted_amounts(job, rules);
         // The sum is truncated, so the rounding must be Slurm's.
@@ -289,9 +288,9 @@ impl<'a> PriorityCalculator<'a> {
 
     pub(super) fn fairshare(&self, job: &Job, partition: &PartitionName) -> Option<f64> {
         if job.base.is_terminal()
-            && let Some(last) = job.spec.requests.get::<annotation::FinalFairShare>()
+            && let Some(last) = job.details().final_fair_share
         {
-            return Some(last.0);
+            return Some(last.0.0);
         }
         let factors = Some(&self.inputs.fairshare).filter(|factors| !factors.is_empty())?;
         factors.get(self.association(job, partition)?).copied().map(f64::from_bits)

@@ -39,11 +39,11 @@ pub mod priority_flags {
     pub const NO_NORMAL_TRES: u16 = 1 << 10;
     /// Like `MAX_TRES`, but GRES are summed.
     pub const MAX_TRES_GRES: u16 = 1 << 11;
-    pub use flurm_base::slurm::spare_bits::RESET_NOW;
 }
 
 /// The `Priority*` settings of slurm.conf(5).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Multifactor {
     /// `PriorityWeightAge`.
     pub age: u32,
@@ -74,6 +74,10 @@ pub struct Multifactor {
     /// `PriorityUsageResetPeriod`.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub reset: Option<crate::UsageReset>,
+    /// `PriorityUsageResetPeriod=NOW`.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub resets_now: bool,
 }
 
 impl Multifactor {

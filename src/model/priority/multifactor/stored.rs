@@ -11,9 +11,10 @@ use flurm_base::{JobId, Time};
 use super::inputs::Inputs;
 use super::priority_flags;
 use crate::cluster::apply::Context;
+use crate::job::details::{FairShare, Float};
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Hold, Job, JobBase, PartitionName,
-    PriorityCalculator, annotation, values,
+    CLUSTER_VERSION_LIMITS, Cluster, Command, Event, Hold, Job, JobBase, Operation, PartitionName,
+    PriorityCalculator,
 };
 
 impl Job {
@@ -109,7 +110,9 @@ impl Cluster {
         self.store_priority(at, id, |calculator, job| calculator.priority(job));
         let job = &self.jobs[&id];
         if let Some(factor) = PriorityCalculator::cached(self, at).fairshare(job, &job.partition) {
-            self.set_annotation::<annotation::FinalFairShare>(at, id, values::Bits(factor));
+            self.change_details(at, id, |it| {
+                it.set_final_fair_share(Some(FairShare(Float(factor))))
+            });
         }
     }
 
@@ -151,13 +154,13 @@ impl Cluster {
             .into_iter()
             .flat_map(|conf| under_each.iter().map(|job| calculator.sum(job, &conf.name)));
         let priorities = each.take(job.partitions.len()).collect();
-        self.set_annotation::<annotation::ChoicePriorities>(at, id, priorities);
+        self.change_details(at, id, |it| it.set_choice_priorities(Some(priorities)));
     }
 
     /// Recomputes the priorities of the jobs that a successful command changed. `stored` is
     /// [`Self::stores_priorities`] before it.
     pub(crate) fn settle_priorities(&mut self, command: &Command, stored: bool) {
-        let Some(at) = command.at() else { return };
+        let at = command.at;
         if changes_inputs(command) {
             self.priority_inputs = None;
         }
@@ -165,18 +168,16 @@ impl Cluster {
             return self.convert_priorities(at);
         }
         let is_settled = matches!(
-            command,
-            Command::Submit { .. } | Command::Schedule { .. } | Command::ScheduleSelected { .. }
+            &command.operation,
+            Operation::Submit { clusters: None, .. }
+                | Operation::Schedule { .. }
+                | Operation::SignalDelivered { .. }
+                | Operation::StepSignalDelivered { .. }
         );
         if is_settled {
             return;
         }
-        let is_update = matches!(
-            command,
-            Command::Update { .. }
-                | Command::OfTasks { act: crate::TaskAct::Update(_), .. }
-                | Command::OfHet { act: crate::TaskAct::Update(_), .. }
-        );
+        let is_update = command.operation.job_changes().is_some();
         let only_rises = self.priorities_only_rise() && !is_update;
         for nth in 0..self.touched.0.len() {
             let id = self.touched.0[nth];
@@ -217,14 +218,14 @@ impl Cluster {
 
 fn changes_inputs(command: &Command) -> bool {
     matches!(
-        command,
-        Command::Configure { .. }
-            | Command::OfAssociations { .. }
-            | Command::UsersFound { .. }
-            | Command::UpdatePartition { .. }
-            | Command::DeletePartition { .. }
-            | Command::CreateNodes { .. }
-            | Command::DeleteNode { .. }
-            | Command::Tune { .. }
+        &command.operation,
+        Operation::Configure { .. }
+            | Operation::OfAssociations { .. }
+            | Operation::UsersFound { .. }
+            | Operation::UpdatePartition { .. }
+            | Operation::DeletePartition { .. }
+            | Operation::CreateNodes { .. }
+            | Operation::DeleteNode { .. }
+            | Operation::Tune { .. }
     )
 }

@@ -4,7 +4,7 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
-    Command, JobChanges, JobSpec, Limit, Memory, Multifactor, PartitionName, PriorityCalculator,
+    JobChanges, JobSpec, Limit, Memory, Multifactor, Operation, PartitionName, PriorityCalculator,
     PriorityChange, priority_flags,
 };
 
@@ -19,7 +19,7 @@ fn with_multifactor_at(version: u8, change: impl FnOnce(&mut Multifactor)) -> Fi
     let mut rules = Multifactor { age_max: Span::secs(1_000), ..Multifactor::default() };
     change(&mut rules);
     config.settings.priority = Some(rules);
-    fixture.apply(&Command::Configure { at: fixture.now, config: Box::new(config) });
+    fixture.apply(&Operation::configure(Box::new(config)).at(fixture.now));
     fixture
 }
 
@@ -121,7 +121,7 @@ fn nice_and_explicit_priority_apply() {
 }
 
 fn act(fixture: &mut Fixture, act: crate::ClusterAct) {
-    fixture.apply(&Command::OfCluster { at: fixture.now, act });
+    fixture.apply(&Operation::OfCluster { act }.at(fixture.now));
 }
 
 #[test]
@@ -148,10 +148,10 @@ fn incr_only_raises_priorities_in_rounds_and_never_lowers_them() {
         (1, vec![job])
     );
     act(&mut fixture, crate::ClusterAct::RaisePriorities(vec![job]));
-    fixture.apply(&Command::OfSiteFactor {
-        at: fixture.now,
-        act: crate::SiteFactorAct::Set(vec![(job, -200)]),
-    });
+    fixture.apply(
+        &Operation::OfSiteFactor { act: crate::SiteFactorAct::Set(vec![(job, -200)]) }
+            .at(fixture.now),
+    );
     act(&mut fixture, crate::ClusterAct::RaisePriorities(vec![job]));
     assert_eq!(priority(&fixture, job), 300);
 }

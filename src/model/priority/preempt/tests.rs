@@ -4,8 +4,8 @@ use flurm_base::{JobId, Span};
 
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
-    Cluster, Command, JobSpec, PartitionName, PreemptMode, PreemptType, Preemption, Rank, Ranks,
-    Reply,
+    Cluster, Command, JobSpec, Operation, PartitionName, PreemptMode, PreemptType, Preemption,
+    Rank, Ranks, Reply,
 };
 
 /// Partition `short` preempts `main`.
@@ -32,7 +32,7 @@ fn urgent(fixture: &mut Fixture) -> JobId {
 fn preempt(fixture: &Fixture, job: JobId, victims: &[JobId]) -> Command {
     let victims = victims.iter().map(|id| (*id, fixture.attempt(*id))).collect();
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    Command::Preempt { at, job, attempt, partition: PartitionName::from("short"), victims }
+    Operation::Preempt { job, attempt, partition: PartitionName::from("short"), victims }.at(at)
 }
 
 fn preempts(fixture: &mut Fixture, job: JobId, victims: &[JobId]) -> Reply {
@@ -87,7 +87,7 @@ fn grace_is_given_once_and_survives_a_snapshot() {
     assert_eq!(fixture.cluster.time_limit_next(), Some(until));
     let attempt = fixture.attempt(victim);
     let over =
-        |fixture: &Fixture| Command::TimeLimitReached { at: fixture.now, job: victim, attempt };
+        |fixture: &Fixture| Operation::TimeLimitReached { job: victim, attempt }.at(fixture.now);
     let early = over(&fixture);
     assert_eq!(fixture.apply(&early).reply, Reply::Stale);
     fixture.passes(20);
@@ -136,14 +136,14 @@ fn qos_overrides_preempt_mode_and_times() {
     let try_preempt = |fixture: &mut Fixture, job: JobId, victim: JobId| {
         let (at, attempt) = (fixture.now, fixture.attempt(job));
         let (partition, victims) = (partition.clone(), vec![(victim, fixture.attempt(victim))]);
-        fixture.apply(&Command::Preempt { at, job, attempt, partition, victims }).reply
+        fixture.apply(&Operation::Preempt { job, attempt, partition, victims }.at(at)).reply
     };
     fixture.passes(59);
     assert_eq!(try_preempt(&mut fixture, job, victim), Reply::Stale);
     fixture.passes(1);
     assert_eq!(try_preempt(&mut fixture, job, victim), Reply::Done);
     let until = fixture.now + Span::secs(30);
-    let room = fixture.job(victim).making_room.expect("in grace time");
+    let room = fixture.job(victim).preempt_grace.expect("in grace time");
     assert_eq!((room.job, room.mode, room.until), (job, PreemptMode::Requeue, until));
     let other = fixture.try_submit(of("normal")).expect("accepted");
     fixture.starts(job, &["n2"]);
@@ -158,10 +158,10 @@ fn grace_time_does_not_extend_the_time_limit() {
     let (job, end) = (urgent(&mut fixture), fixture.cluster.time_limit_next());
     fixture.passes(3_540);
     assert_eq!(preempts(&mut fixture, job, &[victim]), Reply::Done);
-    assert_eq!(fixture.job(victim).making_room.map(|room| room.until), end);
+    assert_eq!(fixture.job(victim).preempt_grace.map(|room| room.until), end);
     fixture.passes(60);
     let (at, attempt) = (fixture.now, fixture.attempt(victim));
-    let over = Command::TimeLimitReached { at, job: victim, attempt };
+    let over = Operation::TimeLimitReached { job: victim, attempt }.at(at);
     assert_eq!(fixture.apply(&over).reply, Reply::Done);
     assert_eq!(fixture.state(victim), "Preempted+COMPLETING");
 }
@@ -189,13 +189,10 @@ fn all_components_of_a_hetjob_can_be_victims() {
         let mut fixture = fixture(mode, 0, Span(0));
         let specs =
             vec![JobSpec { requeue: Some(true), ..spec() }, JobSpec { batch: None, ..spec() }];
-        fixture.apply(&Command::SubmitHet {
-            at: fixture.now,
-            key: None,
-            by: ALICE,
-            specs,
-            client: None,
-        });
+        fixture.apply(
+            &Operation::SubmitHet { key: None, by: ALICE, specs, client: None, submit_key: None }
+                .at(fixture.now),
+        );
         let victims = [JobId(1), JobId(2)];
         fixture.schedule(vec![
             fixture.start_of(victims[0], &["n1"]),

@@ -96,7 +96,7 @@ impl Cluster {
         let Some(job) = self.jobs.get(&id).filter(|job| job.attempt == attempt) else {
             return false;
         };
-        let in_grace = job.making_room.is_some();
+        let in_grace = job.preempt_grace.is_some();
         let runs = job.base == JobBase::Running
             && (!in_grace || flurm_base::planted::is("model_asks_twice_for_room"));
         let past_exempt_time = self.preemptable_from(job).is_some_and(|from| from <= at)
@@ -160,7 +160,7 @@ impl Cluster {
         let wanted = wanted.filter(|_| self.settings.preemption.user_signal);
         self.change_job(at, id, |job, _| {
             job.preempt = Some(at);
-            job.making_room = Some(PreemptGrace { job: preemptor, mode, until });
+            job.preempt_grace = Some(PreemptGrace { job: preemptor, mode, until });
             if grace.0 == 0 {
                 return;
             }
@@ -187,13 +187,13 @@ impl Cluster {
     /// may only have saved its work (preempt.html, `GraceTime`).
     pub(crate) fn exits_as_preempted(&self, id: JobId) -> bool {
         self.version() >= crate::CLUSTER_VERSION_LIMITS
-            && self.jobs[&id].making_room.is_some()
+            && self.jobs[&id].preempt_grace.is_some()
             && !flurm_base::planted::is("model_completes_jobs_in_their_grace_time")
     }
 
     /// Cancels or requeues a job that has exited in its grace time, or outlasted it.
     pub(crate) fn finish_preemption(&mut self, cx: &mut Context<'_>, id: JobId) {
-        let Some(grace) = self.jobs[&id].making_room else { return };
+        let Some(grace) = self.jobs[&id].preempt_grace else { return };
         flurm_base::sometimes!("a job made room for another");
         // `scontrol update Requeue=` is possible during the grace time.
         let current = self.preempt_mode(&self.jobs[&id]).filter(|mode| {

@@ -5,7 +5,7 @@ use flurm_base::{BitSet, JobId};
 use super::{CoreMap, CoreRequest, CoreUse, Spread};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
-    AllocClient, Command, Config, Errno, JobSpec, NodeConf, Reply, SelectUnit, Size, StepSpec,
+    AllocClient, Config, Errno, JobSpec, NodeConf, Operation, Reply, SelectUnit, Size, StepSpec,
 };
 
 /// Nodes of two sockets with two cores of two threads.
@@ -105,7 +105,14 @@ fn steps_divide_the_cores_of_their_job() {
     let size = Size { cpus_min: 6, ..spec().size };
     let spec = Box::new(JobSpec { batch: None, size, ..spec() });
     let at = fixture.now;
-    let ask = Command::Allocate { at, key: None, by: ALICE, spec, client: Box::new(client) };
+    let ask = Operation::Allocate {
+        key: None,
+        by: ALICE,
+        spec,
+        client: Box::new(client),
+        clusters: None,
+    }
+    .at(at);
     let Reply::Submitted { job, .. } = fixture.apply(&ask).reply else { panic!("not accepted") };
     let mut start = fixture.start_of(job, &["n1"]);
     start.placements[0].cpus = 6;

@@ -45,7 +45,6 @@ impl Hierarchy {
 
 /// The nodes that the layers leave to a job, by index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LayerLimits {
     /// The nodes that it may have.
     pub allowed: BitSet,

@@ -72,7 +72,7 @@ impl Cluster {
     pub fn check_licenses(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let Some(text) = &spec.requests.licenses else { return Ok(()) };
         if self.version() < crate::CLUSTER_VERSION_LIMITS {
-            crate::compat_rules::check_license_names(text)?;
+            crate::legacy::rules::check_license_names(text)?;
         }
         let refuse = |text: String| Err(Refusal::new(Errno::InvalidLicenses, text));
         let Some(list) = LicenseList::parse(text) else {

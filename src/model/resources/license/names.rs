@@ -5,13 +5,13 @@ use flurm_base::JobId;
 use super::LicenseList;
 use crate::cluster::apply::Context;
 use crate::job::lifecycle::hold_for;
-use crate::{Cluster, Event, Hold, Reason, prolog_flags};
+use crate::{Cluster, Event, Hold, Reason};
 
 impl Cluster {
     /// With `LicenseParameters=RemoteFuzzyMatch`, the remote license that `name` abbreviates, if
     /// only one server has it and no local license is called so.
     pub fn remote_license(&self, name: &str) -> Option<String> {
-        if !self.settings.programs.has(prolog_flags::REMOTE_FUZZY_MATCH)
+        if !self.settings.programs.has_fuzzy_licenses
             || self.settings.licenses.iter().any(|(known, _)| known == name)
             || self.hierarchical_resource(name).is_some()
         {
@@ -27,7 +27,7 @@ impl Cluster {
     /// values of the variables of hierarchical resources.
     pub fn complete_license_names(&self, request: &mut Option<String>) {
         request.iter_mut().for_each(|request| self.expand_resource_variables(request));
-        let is_on = self.settings.programs.has(prolog_flags::REMOTE_FUZZY_MATCH);
+        let is_on = self.settings.programs.has_fuzzy_licenses;
         let Some(list) = request.as_deref().filter(|_| is_on).and_then(LicenseList::parse) else {
             return;
         };

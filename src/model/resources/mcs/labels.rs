@@ -1,7 +1,7 @@
 //! Assignment and validation of MCS labels.
 
 use super::{McsLabels, McsSelect};
-use crate::{Cluster, Errno, JobSpec, Refusal, Sharing, annotation};
+use crate::{Cluster, Errno, JobSpec, Refusal, Sharing};
 
 impl Cluster {
     /// Whether a user is entitled to a label (`mcs_p_check_mcs_label`); always true for `None`.
@@ -59,11 +59,11 @@ impl Cluster {
 
     fn select_by_label(&self, spec: &mut JobSpec) {
         if self.version() < crate::CLUSTER_VERSION_LIMITS {
-            return crate::compat_rules::select_by_label(self, spec);
+            return crate::legacy::rules::select_by_label(self, spec);
         }
         if self.settings.mcs.select == McsSelect::Always {
             let has_label = spec.requests.mcs_label.is_some();
-            spec.requests.mark::<annotation::LabelSelects>(has_label);
+            spec.requests.details.set_label_selects(has_label);
         }
     }
 }

@@ -5,7 +5,7 @@ mod labels;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{JobSpec, Sharing, annotation};
+use crate::{JobSpec, Sharing};
 
 /// The source of labels: `MCSPlugin`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl JobSpec {
         match self.sharing {
             Some(Sharing::Mcs) => Some(label),
             Some(Sharing::User) => None,
-            _ => self.requests.has::<annotation::LabelSelects>().then_some(label),
+            _ => self.requests.details.label_selects.then_some(label),
         }
     }
 

@@ -4,7 +4,7 @@ use flurm_base::JobId;
 
 use super::{BurstAct, BurstPool, BurstStage, size_of};
 use crate::test_support::{ALICE, Fixture, config, spec};
-use crate::{BurstRules, Command, Hold, JobFlags, JobSpec, Reason, Reply};
+use crate::{BurstRules, Hold, JobFlags, JobSpec, Operation, Reason, Reply};
 
 fn fixture() -> Fixture {
     let mut fixture = Fixture::new(1);
@@ -24,7 +24,7 @@ fn submits(fixture: &mut Fixture, size: u64) -> JobId {
 
 fn acts(fixture: &mut Fixture, job: JobId, act: BurstAct) -> Reply {
     let at = fixture.now;
-    fixture.apply(&Command::OfBurst { at, job, act: Box::new(act) }).reply
+    fixture.apply(&Operation::OfBurst { job, act: Box::new(act) }.at(at)).reply
 }
 
 fn done(fixture: &mut Fixture, job: JobId, error: Option<&str>) -> Reply {
@@ -116,7 +116,7 @@ fn failure_holds_the_job_and_cancel_tears_down() {
     done(&mut fixture, hurried, Some("the disk is full"));
     assert_eq!(stage(&fixture, hurried), BurstStage::Out, "data that went nowhere are kept");
     let (at, job, by, signal) = (fixture.now, hurried, ALICE, crate::signals::SIGKILL);
-    let hurry = Command::Kill { at, job, by, signal, flags: crate::job::control::KILL_HURRY };
+    let hurry = Operation::Kill { job, by, signal, flags: crate::job::control::KILL_HURRY }.at(at);
     assert_eq!(fixture.apply(&hurry).reply, Reply::Done);
     assert_eq!(stage(&fixture, hurried), BurstStage::Teardown);
     assert_eq!(size_of("3GB"), 3_000_000_000);

@@ -4,7 +4,7 @@ use flurm_base::{Time, Zone, calendar};
 
 use super::Cron;
 use crate::test_support::{ALICE, Fixture, spec};
-use crate::{Command, Errno, Hold, JobSpec, Reason, Refusal, Reply};
+use crate::{Errno, Hold, JobSpec, Operation, Reason, Refusal, Reply};
 
 fn at(text: &str) -> Time {
     calendar::parse(text).unwrap()
@@ -34,7 +34,7 @@ fn the_next_time_is_the_first_that_fits() {
 fn sets(fixture: &mut Fixture, text: Option<&str>, specs: Vec<JobSpec>) -> Reply {
     let text = text.map(str::to_owned);
     let (at, by) = (fixture.now, ALICE);
-    fixture.apply(&Command::SetCrontab { at, by, uid: ALICE.uid, text, specs }).reply
+    fixture.apply(&Operation::SetCrontab { by, uid: ALICE.uid, text, specs }.at(at)).reply
 }
 
 fn each_minute() -> JobSpec {

@@ -69,7 +69,7 @@ impl Job {
     pub(crate) fn mark_next(&self) -> Option<(Time, u16)> {
         let Limit::Max(minutes) = self.time_limit else { return None };
         let end = self.time_limit_end()?;
-        let wanted = self.spec.mail.types & !self.marks_told;
+        let wanted = self.spec.mail.types & !self.time_limit_mail_sent;
         let tenth = Span::secs(u64::from(minutes) * 6);
         let marks = TIME_MARKS.iter().filter(|(mark, _)| wanted & mark != 0);
         marks.map(|(mark, left)| (end - Span(tenth.0 * left), *mark)).min()

@@ -4,7 +4,7 @@ use flurm_base::{JobId, Span};
 
 use super::mail_types;
 use crate::test_support::{ALICE, Fixture, spec};
-use crate::{Command, JobBase, JobSpec, Limit, Mail, Reply};
+use crate::{JobBase, JobSpec, Limit, Mail, Operation, Reply};
 
 fn submits(fixture: &mut Fixture, types: u16) -> JobId {
     let time_limit = Some(Limit::Max(10));
@@ -14,9 +14,9 @@ fn submits(fixture: &mut Fixture, types: u16) -> JobId {
 
 fn sent(fixture: &mut Fixture, job: JobId, kind: u16) -> Reply {
     let at = fixture.now;
-    let event = fixture.job(job).letters.first().cloned();
+    let event = fixture.job(job).pending_mail.first().cloned();
     let written = event.map_or(at, |event| event.at);
-    fixture.apply(&Command::MailSent { at, job, kind, written }).reply
+    fixture.apply(&Operation::MailSent { job, kind, written }.at(at)).reply
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn mail_is_sent_in_order_and_delays_the_purge() {
     assert_eq!(sent(&mut fixture, job, mail_types::END), Reply::Stale);
     assert_eq!(fixture.cluster.purge_next(), None);
     assert_eq!(sent(&mut fixture, job, mail_types::BEGIN), Reply::Done);
-    let event = fixture.job(job).letters[0].clone();
+    let event = fixture.job(job).pending_mail[0].clone();
     assert_eq!((event.kind, event.base), (mail_types::END, JobBase::Completed));
     assert_eq!(event.took, Span::secs(5));
     assert_eq!(sent(&mut fixture, job, mail_types::END), Reply::Done);
@@ -49,12 +49,12 @@ fn each_time_limit_threshold_is_reported_once() {
     for (mark, seconds) in [(mail_types::TIME_50, 300), (mail_types::TIME_90, 540)] {
         assert_eq!(fixture.cluster.mark_next(), Some(begins + Span::secs(seconds)));
         let at = begins + Span::secs(seconds);
-        let passed = Command::MarkPassed { at, job, attempt };
+        let passed = Operation::MarkPassed { job, attempt }.at(at);
         assert_eq!(fixture.apply(&passed).reply, Reply::Done);
         assert_eq!(fixture.apply(&passed).reply, Reply::Stale);
-        assert_eq!(fixture.job(job).letters.last().map(|event| event.kind), Some(mark));
+        assert_eq!(fixture.job(job).pending_mail.last().map(|event| event.kind), Some(mark));
     }
     assert_eq!(fixture.cluster.mark_next(), None);
     fixture.cancels(job, ALICE);
-    assert_eq!(fixture.job(job).letters.len(), 2, "its end was not asked for");
+    assert_eq!(fixture.job(job).pending_mail.len(), 2, "its end was not asked for");
 }

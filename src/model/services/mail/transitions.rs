@@ -5,12 +5,11 @@ use flurm_base::{AttemptId, JobId, Span, Time, work};
 use super::{MAIL_QUEUE_MAX, MailEvent, mail_types};
 use crate::cluster::apply::Context;
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Job, JobBase, Order, Reason, Reply,
-    compat_rules,
+    CLUSTER_VERSION_LIMITS, Cluster, EndCause, Event, Job, JobBase, Order, Reason, Reply, legacy,
 };
 
 impl Cluster {
-    /// Attempts that passed a time limit threshold, for `Command::MarkPassed`.
+    /// Attempts that passed a time limit threshold, for `Operation::MarkPassed`.
     pub fn marks_passed(&self, now: Time) -> impl Iterator<Item = (JobId, AttemptId)> {
         let due = self.index.marks.iter().take_while(move |(at, _)| *at <= now);
         due.map(|(_, id)| (*id, self.jobs[id].attempt))
@@ -25,7 +24,7 @@ impl Cluster {
         let job = self.jobs.get(&id).filter(|job| job.attempt == attempt);
         let due = job.and_then(Job::mark_next).filter(|(due, _)| *due <= at);
         let Some((_, mark)) = due else { return Reply::Stale };
-        self.change_job(at, id, |job, _| job.marks_told |= mark);
+        self.change_job(at, id, |job, _| job.time_limit_mail_sent |= mark);
         self.queue_mail(at, id, mark);
         Reply::Done
     }
@@ -39,7 +38,7 @@ impl Cluster {
         let job = &self.jobs[&id];
         let types = job.spec.mail.types;
         let alone = job.array.is_none() || types & mail_types::ARRAY_TASKS != 0;
-        if types & kind == 0 || job.letters.len() >= MAIL_QUEUE_MAX {
+        if types & kind == 0 || job.pending_mail.len() >= MAIL_QUEUE_MAX {
             return;
         }
         let of_array = if alone { None } else { self.statuses_of_array(job, kind) };
@@ -54,7 +53,7 @@ impl Cluster {
         };
         let exit_status = job.exit_status;
         let event = MailEvent { kind, at, took, base, exit_status, of_array };
-        self.change_job(at, id, |job, _| job.letters.push(event));
+        self.change_job(at, id, |job, _| job.pending_mail.push(event));
     }
 
     /// The range of the tasks' wait statuses, if this event is the array's first start or last end.
@@ -79,7 +78,7 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_LIMITS
             || flurm_base::planted::is("model_omits_end_mail_of_failed_jobs")
         {
-            return compat_rules::queue_end_mail(self, at, id);
+            return legacy::rules::queue_end_mail(self, at, id);
         }
         let job = &self.jobs[&id];
         let (types, is_requeued) = (job.spec.mail.types, job.base == JobBase::Pending);
@@ -119,7 +118,7 @@ impl Cluster {
 
     /// The order for a job's oldest mail; one at a time preserves their sequence.
     pub(crate) fn mail_order(&self, id: JobId) -> Option<Order> {
-        let event = self.jobs.get(&id)?.letters.first()?;
+        let event = self.jobs.get(&id)?.pending_mail.first()?;
         Some(Order::Mail { job: id, kind: event.kind, written: event.at })
     }
 
@@ -130,11 +129,11 @@ impl Cluster {
         kind: u16,
         written: Time,
     ) -> Reply {
-        let first = self.jobs.get(&id).and_then(|job| job.letters.first());
+        let first = self.jobs.get(&id).and_then(|job| job.pending_mail.first());
         if first.is_none_or(|event| (event.kind, event.at) != (kind, written)) {
             return Reply::Stale;
         }
-        self.change_job(cx.at, id, |job, _| job.letters.remove(0));
+        self.change_job(cx.at, id, |job, _| job.pending_mail.remove(0));
         cx.events.push(Event::JobChanged(id));
         Reply::Done
     }

@@ -23,6 +23,7 @@ pub enum JobProgram {
 
 /// The configured controller programs and prolog flags.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct ProgramRules {
     /// `PrologSlurmctld`.
     pub prolog: bool,
@@ -30,6 +31,18 @@ pub struct ProgramRules {
     pub epilog: bool,
     /// `PrologFlags`, see [`crate::prolog_flags`].
     pub node_flags: u16,
+    /// `SchedulerParameters=nohold_on_prolog_fail`.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub retries_elsewhere: bool,
+    /// `SchedulerParameters=ignore_prefer_validation`.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub ignores_prefer_validation: bool,
+    /// `LicenseParameters=RemoteFuzzyMatch`.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub has_fuzzy_licenses: bool,
 }
 
 /// The outstanding programs of a job's current attempt, with the time each became due.

@@ -4,19 +4,19 @@ use flurm_base::JobId;
 
 use super::{JobProgram, ProgramRules};
 use crate::test_support::{ALICE, Fixture, config, spec};
-use crate::{Command, JobFlags, Reply};
+use crate::{JobFlags, Operation, Reply};
 
 fn fixture() -> Fixture {
     let mut fixture = Fixture::new(1);
     let mut config = config(1);
-    config.settings.programs = ProgramRules { prolog: true, epilog: true, node_flags: 0 };
+    config.settings.programs = ProgramRules { prolog: true, epilog: true, ..Default::default() };
     fixture.configure(config);
     fixture
 }
 
 fn ran(fixture: &mut Fixture, job: JobId, program: JobProgram, failed: bool) -> Reply {
     let (at, attempt) = (fixture.now, fixture.attempt(job));
-    fixture.apply(&Command::ProgramRan { at, job, attempt, program, failed }).reply
+    fixture.apply(&Operation::ProgramRan { job, attempt, program, failed }.at(at)).reply
 }
 
 #[test]
@@ -68,8 +68,7 @@ fn a_job_in_its_prolog_fails_with_a_node_and_runs_no_node_epilog() {
     config.settings.programs.prolog = true;
     fixture.configure(config);
     let details = crate::SettingDetails { has_epilog: true, ..Default::default() };
-    let command = Command::OfCluster { at: fixture.now, act: crate::ClusterAct::PurgeExpired };
-    fixture.apply(&command.with(crate::Addition::Settings(details)));
+    fixture.apply(&Operation::ReplaceSettingDetails { details: details.into() }.at(fixture.now));
     let size = crate::Size { nodes_min: 2, cpus_min: 2, ..spec().size };
     let spec = crate::JobSpec { size, requeue: Some(false), kill_on_node_fail: false, ..spec() };
     let job = fixture.try_submit(spec).unwrap();

@@ -4,9 +4,8 @@ use flurm_base::{AttemptId, JobId};
 
 use super::JobProgram;
 use crate::cluster::apply::Context;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{Cluster, Event, Job, JobFlags, Order, Reason, Reply};
-use crate::{FailedProlog, compat_rules};
+use crate::{CLUSTER_VERSION_DETAILS, Cluster, Event, Job, JobFlags, Order, Reason, Reply};
+use crate::{FailedProlog, legacy};
 
 impl Cluster {
     /// Orders for the outstanding programs.
@@ -59,7 +58,7 @@ impl Cluster {
 
     fn cancel_for_controller_prolog(&mut self, cx: &mut Context<'_>, id: JobId) {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return compat_rules::cancel_for_controller_prolog(self, cx, id);
+            return legacy::rules::cancel_for_controller_prolog(self, cx, id);
         }
         self.cancel_for_prolog(cx, id, FailedProlog::Controller, 0);
     }

@@ -84,6 +84,7 @@ pub enum Watched {
 
 /// A program to run when an event occurs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Trigger {
     /// The watched resource.
     pub of: Watched,
@@ -99,6 +100,10 @@ pub struct Trigger {
     pub gid: u32,
     /// The program, with its arguments.
     pub program: String,
+    /// It was set by SLUID, by which `strigger --get` then finds it.
+    #[serde(deserialize_with = "crate::codec::since::<28, _, _>")]
+    #[serde(skip_serializing_if = "crate::codec::before::<28, _>")]
+    pub is_by_sluid: bool,
 }
 
 /// The argument passed to a trigger's program.

@@ -2,16 +2,25 @@
 
 use super::{Trigger, TriggerAct, TriggerArgument, Watched, trigger_events as on};
 use crate::test_support::{ALICE, Fixture, ROOT, name};
-use crate::{Actor, Command, Errno, NodeStateChange, Refusal, Reply};
+use crate::{Actor, Errno, NodeStateChange, Operation, Refusal, Reply};
 
 fn acts(fixture: &mut Fixture, act: TriggerAct) -> Reply {
     let at = fixture.now;
-    fixture.apply(&Command::OfTriggers { at, act: Box::new(act) }).reply
+    fixture.apply(&Operation::OfTriggers { act: Box::new(act) }.at(at)).reply
 }
 
 fn on_event(of: Watched, events: u32, offset_s: i32) -> Trigger {
     let program = String::from("/bin/true");
-    Trigger { of, events, offset_s, permanent: false, uid: 1000, gid: 1000, program }
+    Trigger {
+        of,
+        events,
+        offset_s,
+        permanent: false,
+        uid: 1000,
+        gid: 1000,
+        program,
+        is_by_sluid: false,
+    }
 }
 
 /// Evaluates triggers until none is due and returns the arguments of the programs run.

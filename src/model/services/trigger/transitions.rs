@@ -371,6 +371,7 @@ impl Cluster {
             uid: self.settings.slurm_uid,
             gid: OWN_GROUP,
             program,
+            is_by_sluid: false,
         };
         let all = &mut *self.triggers;
         all.run_last = all.run_last.wrapping_add(1);

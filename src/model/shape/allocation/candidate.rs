@@ -10,7 +10,6 @@ pub type Rooms<'r> = &'r dyn Fn(usize) -> Cow<'r, NodeRoom>;
 
 /// A node that a job may use, with the amounts that are free on it.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Candidate {
     /// The caller's number for the node; ascends with `index`.
     pub position: usize,
@@ -67,7 +66,6 @@ impl Candidate {
 
 /// How nodes of equal weight are chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Strategy {
     /// The tightest run of adjacent nodes; the default.
     BestFit,
@@ -83,7 +81,6 @@ pub enum Strategy {
 
 /// How many nodes to select, and how.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct NodeCounts {
     /// The minimum.
     pub min: u32,

@@ -30,12 +30,12 @@ pub(super) fn pick(
     };
     for socket in (0..open.len()).filter(|_| needs.select.unit == SelectUnit::Socket) {
         // Slurm does not complete a socket that ran out of open cores before the job had enough.
-        if taken[socket] > 0 && (!passed[socket] || needs.rules.is_legacy) {
+        if taken[socket] > 0 && !passed[socket] {
             taken[socket] = free[socket];
         }
     }
     // In blocks, Slurm settles for the open cores, whose other threads then take the tasks.
-    let may_lack = needs.overcommit || (needs.fills_sockets && !needs.rules.is_legacy);
+    let may_lack = needs.overcommit || needs.fills_sockets;
     (missing == 0 || may_lack).then_some(taken)
 }
 

@@ -87,7 +87,7 @@ fn sockets_with_devices(
 ) -> Vec<u64> {
     let mut used: Vec<u64> = host.cores.iter().map(|cores| u64::from(*cores > 0)).collect();
     let missing = usize::from(needs.sockets).saturating_sub(sockets(&used, true).count());
-    let suits = |socket: &usize| needs.rules.is_legacy || picker.attached(*socket) >= each;
+    let suits = |socket: &usize| picker.attached(*socket) >= each;
     let others = sockets(host.cores, false).flatten().filter(suits);
     others.take(missing).for_each(|socket| used[socket] = 1);
     used
@@ -102,7 +102,7 @@ fn pick_total(needs: &Needs, nth: usize, pickers: &mut [Picker<'_>], hosts: &[Ho
     let mut left = request.per_job;
     for (at, (picker, host)) in pickers.iter_mut().zip(hosts).enumerate() {
         let cpus = host.cores.iter().sum::<u64>() * needs.threads_used(host.offer.node.threads());
-        let most = match picker.has_topology() || needs.rules.is_legacy {
+        let most = match picker.has_topology() {
             true => host.offer.gres(nth).min(cpus.checked_div(cpus_each).unwrap_or(u64::MAX)),
             false => u64::MAX,
         };
@@ -154,10 +154,10 @@ fn tasks_by_socket(
 
 /// An exclusive job gets all GRES of a node: its GPUs, or their shards if it has `picked` any.
 /// Of an explicit GRES it gets only what it has picked.
-pub(super) fn of_whole_node(needs: &Needs, room: &NodeRoom, picked: &[GresHeld]) -> Vec<GresHeld> {
+pub(super) fn of_whole_node(room: &NodeRoom, picked: &[GresHeld]) -> Vec<GresHeld> {
     let shared = || picked.iter().filter(|held| is_shared_gres(&held.name));
     let is_included = |name: &str| match is_shared_gres(name) {
-        true => !needs.rules.is_legacy && shared().any(|held| held.name == name),
+        true => shared().any(|held| held.name == name),
         false => name != "gpu" || shared().next().is_none(),
     };
     let is_explicit = |name: &str| room.explicit.iter().any(|at| room.parts()[at].name == name);
@@ -167,5 +167,5 @@ pub(super) fn of_whole_node(needs: &Needs, room: &NodeRoom, picked: &[GresHeld])
         parts.filter(|(_, part)| part.count > 0 && is_included(&part.name)).map(|(at, part)| {
             room.held(at, part.count, part.devices.iter().map(|device| device.number).collect())
         });
-    shared().filter(|_| needs.rules.is_legacy).chain(requested).cloned().chain(all).collect()
+    requested.cloned().chain(all).collect()
 }

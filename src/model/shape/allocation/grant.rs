@@ -10,7 +10,6 @@ use crate::{Chosen, GresHeld, GresRequest, NodeRoom, SelectUnit, held_of};
 
 /// A job's allocation on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Grant {
     /// [`Candidate::position`].
     pub position: usize,
@@ -53,7 +52,7 @@ pub(super) fn grants(needs: &Needs, offers: Vec<Offer>, rooms: Rooms<'_>) -> Opt
         let mut chosen = Chosen { gres: held.next().unwrap_or_default(), ..Chosen::default() };
         if let Some(room) = &one.room {
             if needs.whole_node {
-                chosen.gres = devices::of_whole_node(needs, room, &chosen.gres);
+                chosen.gres = devices::of_whole_node(room, &chosen.gres);
             }
             if offer.node.is_exact {
                 chosen.cores = room.first_free(&one.by_socket);
@@ -77,7 +76,7 @@ pub(super) fn grants(needs: &Needs, offers: Vec<Offer>, rooms: Rooms<'_>) -> Opt
 fn pick_cores<'r>(needs: &Needs, offer: &Offer, cpus: u64, rooms: Rooms<'r>) -> Option<Picked<'r>> {
     let (node, unit) = (&offer.node, needs.select.unit);
     let per_core = needs.cpus_per_core(node.threads());
-    let allocated = |cores: u64| match unit == SelectUnit::Cpu && !needs.rules.is_legacy {
+    let allocated = |cores: u64| match unit == SelectUnit::Cpu {
         true => cpus.min(cores * node.threads()),
         false => (cores * node.threads()).min(node.cpus_free.into()),
     };
@@ -102,18 +101,13 @@ fn pick_cores<'r>(needs: &Needs, offer: &Offer, cpus: u64, rooms: Rooms<'r>) -> 
 
 /// The tasks of each node. Overcommitted tasks, which got no CPUs, are dealt out evenly.
 fn task_counts(needs: &Needs, loads: &[Load]) -> Vec<u64> {
-    let mut counts: Vec<u64> = loads.iter().map(|load| load.tasks.max(1)).collect();
+    let counts: Vec<u64> = loads.iter().map(|load| load.tasks.max(1)).collect();
     let requested = match needs.tasks {
         0 => needs.tasks_per_node.max(1) * loads.len() as u64,
         tasks => tasks,
     };
-    let Some(mut surplus) = counts.iter().sum::<u64>().checked_sub(requested) else {
+    if counts.iter().sum::<u64>() < requested {
         return tasks::in_turn(&vec![u64::MAX; loads.len()], requested);
-    };
-    // The earlier rules lay out steps by these counts.
-    for count in counts.iter_mut().rev().filter(|_| needs.rules.is_legacy) {
-        let less = surplus.min(*count - 1);
-        (*count, surplus) = (*count - less, surplus - less);
     }
     counts
 }
@@ -133,11 +127,7 @@ fn memory(needs: &Needs, node: &Candidate, cpus: u64, units: impl Fn(&GresReques
         _ if !needs.select.memory => 0,
         MemoryNeed::All => node.memory_mb,
         MemoryNeed::PerNode(mb) => mb,
-        MemoryNeed::PerCpu(mb)
-            if needs.select.unit == SelectUnit::Cpu && !needs.rules.is_legacy =>
-        {
-            mb.saturating_mul(cpus)
-        }
+        MemoryNeed::PerCpu(mb) if needs.select.unit == SelectUnit::Cpu => mb.saturating_mul(cpus),
         MemoryNeed::PerCpu(mb) => {
             let used = cpus.div_ceil(node.threads()) * needs.threads_used(node.threads());
             mb.saturating_mul(used.min(cpus))

@@ -8,7 +8,6 @@ use crate::Fabric;
 
 /// A job's topology, and its options for segments.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Locality<'f> {
     /// The topology of its partition.
     pub fabric: &'f Fabric,

@@ -77,7 +77,7 @@ pub fn select_nodes_near(
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> Option<Vec<Grant>> {
-    let needs = Needs { is_test: !needs.rules.is_legacy, ..needs.clone() };
+    let needs = Needs { is_test: true, ..needs.clone() };
     let empty = |offer: &offer::Offer| Grant {
         position: offer.node.position,
         cpus: 0,

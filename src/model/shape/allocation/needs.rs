@@ -2,8 +2,6 @@
 
 use std::borrow::Cow;
 
-use flurm_base::slurm::spare_bits::CPUS_RAISED;
-
 use crate::shape::layout::Distribution;
 use crate::shape::request::{self, flags};
 use crate::{Cluster, GresRequest, JobSpec, MEMORY_SET, Memory, PartitionConf, Select, SelectUnit};
@@ -17,36 +15,24 @@ pub fn request_in<'s>(
 ) -> Option<Cow<'s, JobSpec>> {
     let mut request = cluster.request_in(spec, conf)?;
     if request.size.cpus_per_node_min > spec.size.cpus_per_node_min {
-        request.to_mut().requests.bitflags |= CPUS_RAISED;
+        request.to_mut().requests.are_cpus_raised = true;
     }
     Some(request)
 }
 
 /// Cluster-wide settings of selection besides [`Select`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rules {
     /// `CR_CORE_DEFAULT_DIST_BLOCK`.
     pub in_blocks: bool,
     /// `CR_ONE_TASK_PER_CORE`.
     pub one_task_per_core: bool,
-    /// The cluster version is below [`crate::CLUSTER_VERSION_SHAPES`]: `apply` picks cores and
-    /// devices itself, and accepts only grants that the earlier rules allow.
-    pub is_legacy: bool,
     /// Some node has `RestrictedCoresPerGPU`.
     pub restricts_cores: bool,
 }
 
-impl Default for Rules {
-    /// The rules of [`Cluster::default`].
-    fn default() -> Self {
-        Self { in_blocks: false, one_task_per_core: false, is_legacy: true, restricts_cores: false }
-    }
-}
-
 /// A job's memory request and its unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum MemoryNeed {
     /// All memory of each node.
     All,
@@ -60,7 +46,6 @@ pub enum MemoryNeed {
 
 /// A job's needs in one partition. A count of 0 stands for an option that is not set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Needs {
     /// Minimum CPUs in total.
     pub cpus: u64,
@@ -171,7 +156,7 @@ impl Needs {
             tasks_per_gpu: size.tasks_per_tres.unwrap_or(0),
             plane: if is_plane { requests.plane_size.unwrap_or(1).max(1) } else { 0 },
             has_task_count: requests.bitflags & flags::NTASKS_SET != 0,
-            is_raised: requests.bitflags & CPUS_RAISED != 0,
+            is_raised: requests.are_cpus_raised,
             one_task_per_node: size.overcommit && requests.tres_per_task.is_none(),
             has_default_gpu_cpus: (requests.cpus_per_tres.as_deref())
                 .is_some_and(|text| text.starts_with("gpu:")),
@@ -180,37 +165,12 @@ impl Needs {
             is_test: false,
             fills_sockets: in_blocks || select.unit == SelectUnit::Cpu,
         };
-        if rules.is_legacy {
-            needs.complete(spec);
-        }
         if needs.overcommit && needs.cpus == needs.nodes_min {
             let geometry = [needs.sockets, needs.cores_per_socket, needs.threads_per_core];
             let cpus: u64 = geometry.into_iter().map(|count| u64::from(count.max(1))).product();
             needs.cpus = needs.cpus.saturating_mul(cpus);
         }
         needs
-    }
-
-    /// Derives the counts that admission leaves implicit below the cluster version of shapes.
-    fn complete(&mut self, spec: &JobSpec) {
-        let size = &spec.size;
-        self.cpus_per_node = self.cpus_per_task.max(size.cpus_on_each_node().into());
-        let cpus = u64::from(size.cpus_asked()).max(self.cpus_per_node * self.nodes_min);
-        self.cpus = cpus.next_multiple_of(self.cpus_per_task);
-        let tasks = u64::from(size.tasks_or_default()).max(self.nodes_min);
-        // Such a job was admitted with as many nodes as its `--gpus` need, whatever its tasks.
-        let is_open = size.tasks.is_none() || spec.requests.tres_per_job.is_some();
-        self.nodes_max = size.nodes_max.map_or(if is_open { 0 } else { tasks }, u64::from);
-        self.tasks = if size.tasks.is_some() { tasks } else { 0 };
-        self.has_task_count = self.tasks * self.cpus_per_task >= self.cpus;
-        self.tasks_per_node =
-            self.tasks_per_node.min(if size.tasks == Some(1) { 1 } else { u64::MAX });
-        self.cpus_least =
-            self.cpus_least.max(if size.overcommit { 0 } else { size.cpus_min.into() });
-        self.is_raised = true;
-        for request in self.gres.iter_mut().filter(|request| request.per_task > 0) {
-            request.per_job = request.per_task.saturating_mul(tasks);
-        }
     }
 
     /// The same needs without their total size, as a key for jobs that differ only in that.
@@ -224,10 +184,7 @@ impl Needs {
     }
 
     pub(super) fn needs_whole_sockets(&self, node: &super::Candidate) -> bool {
-        self.select.unit == SelectUnit::Socket
-            && node.is_exact
-            && !self.whole_node
-            && !self.rules.is_legacy
+        self.select.unit == SelectUnit::Socket && node.is_exact && !self.whole_node
     }
 
     /// The CPUs that the job uses on a core of `threads` CPUs.

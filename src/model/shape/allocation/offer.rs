@@ -118,7 +118,7 @@ fn allowed(needs: &Needs, node: &Candidate, cpus: u64) -> Option<u64> {
     let cpus = cpus.min(node.cpus_allowed.min(node.cpus_free).into());
     // With `CPUs=` counting cores, a job cannot ask for their threads.
     let threads = if needs.tasks_per_core == 0 { needs.threads_per_core.into() } else { 0 };
-    if threads > node.threads() && !needs.rules.is_legacy {
+    if threads > node.threads() {
         return None;
     }
     let is_cut = needs.whole_node && node.cpus_allowed < node.cpus_free;

@@ -16,14 +16,6 @@ pub(super) fn select(
     candidates: impl Iterator<Item = Candidate>,
     rooms: Rooms<'_>,
 ) -> Option<Vec<Offer>> {
-    // Every node gets at least one unit of a per-job total.
-    for request in needs.gres.iter().filter(|one| needs.rules.is_legacy && one.per_job > 0) {
-        counts.max = counts.max.min(u32::try_from(request.per_job).unwrap_or(u32::MAX));
-    }
-    let tasks_max = needs.tasks_per_node * u64::from(counts.max);
-    if needs.rules.is_legacy && (1..needs.tasks).contains(&tasks_max) {
-        return None;
-    }
     if counts.max < counts.min || counts.required > counts.max as usize {
         return None;
     }
@@ -33,8 +25,6 @@ pub(super) fn select(
     let tasks = u32::try_from(needs.tasks).unwrap_or(u32::MAX);
     match u32::try_from(needs.tasks_per_node).unwrap_or(u32::MAX) {
         _ if tasks == 0 => {}
-        0 if needs.rules.is_legacy
-            && needs.gres.iter().any(|one| one.per_job > 0 && one.per_task == 0) => {}
         0 => counts.max = counts.max.min(tasks.max(counts.min)),
         each => counts.min = counts.min.max(tasks.div_ceil(each)),
     }
@@ -89,7 +79,7 @@ fn first_fit(
             // cores beside fewer devices.
             let is_affected = passed.iter().any(|units| *units > 0)
                 && needs.gres.iter().all(|one| one.per_task == 0 && needs.cpus_each(one) == 0)
-                && !(needs.enforce_binding || needs.rules.is_legacy);
+                && !needs.enforce_binding;
             let again = is_affected.then(offer).flatten();
             return again.and_then(|offer| fit(offer, true, &passed).0).or(local);
         }

@@ -118,7 +118,7 @@ impl<'s> Selection<'s> {
         let needs = self.needs;
         let totals = needs.gres.iter().map(|request| or_unlimited(request.per_job));
         let most = totals.fold(needs.cpus / needs.cpus_per_task, u64::min);
-        let most = if needs.rules.is_legacy { 0 } else { most.min(self.counts.limit.into()) };
+        let most = most.min(self.counts.limit.into());
         most.max(self.counts.max.into()) as usize
     }
 

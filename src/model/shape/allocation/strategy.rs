@@ -46,7 +46,7 @@ fn in_order(selection: &mut Selection<'_>, open: &[usize], by_load: bool) {
         false => 0,
     };
     order.sort_by(|a, b| (offers[*a].rank(), free(*b, *a)).cmp(&(offers[*b].rank(), free(*a, *b))));
-    if by_load && !selection.needs.rules.is_legacy {
+    if by_load {
         return take_least_loaded(selection, &order);
     }
     for at in order {

@@ -104,10 +104,7 @@ impl Supply {
             }
         }
         self.offered = self.usable;
-        // An exclusive job gets every shard, whatever one GPU has.
-        let is_limited =
-            !(needs.whole_node && is_shared_gres(&request.name) && needs.rules.is_legacy);
-        (self.usable >= least && (self.limit >= least || !is_limited)).then_some(())
+        (self.usable >= least && self.limit >= least).then_some(())
     }
 
     /// The units on sockets where the job has none of `cores`.

@@ -30,8 +30,7 @@ pub(super) fn divide(needs: &Needs, offers: &[Offer]) -> Option<Vec<Load>> {
     }
     for (load, offer) in deal.loads.iter_mut().zip(offers) {
         let for_devices = offer.devices.as_ref().map_or(0, |devices| devices.cpus_min);
-        let for_node = if needs.rules.is_legacy { needs.cpus_per_node } else { 1 };
-        load.cpus = load.cpus.max(for_devices.max(for_node).min(offer.cpus));
+        load.cpus = load.cpus.max(for_devices.max(1).min(offer.cpus));
     }
     Some(deal.loads)
 }

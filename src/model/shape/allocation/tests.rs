@@ -3,7 +3,7 @@
 use flurm_base::JobId;
 
 use crate::test_support::Fixture;
-use crate::{Chosen, Command, GresHeld};
+use crate::{Chosen, GresHeld, Operation};
 
 fn cores(cores: &[usize]) -> Chosen {
     Chosen { cores: cores.iter().copied().collect(), gres: Vec::new() }
@@ -14,7 +14,10 @@ fn start(site: &mut Fixture, selections: &[Chosen]) -> Vec<Chosen> {
     let jobs: Vec<JobId> = selections.iter().map(|_| site.submits()).collect();
     let starts = jobs.iter().map(|job| site.start_of(*job, &["n1"])).collect();
     let selected = selections.iter().map(|one| vec![one.clone()]).collect();
-    site.apply(&Command::ScheduleSelected { at: site.now, starts, selected, reasons: Vec::new() });
+    site.apply(
+        &Operation::Schedule { starts, selected, reasons: Vec::new(), submission: None }
+            .at(site.now),
+    );
     let shares = jobs.iter().map(|job| &site.job(*job).allocation.as_ref().unwrap().shares[0]);
     shares.map(|share| Chosen { cores: share.cores.clone(), gres: share.gres.clone() }).collect()
 }

@@ -24,7 +24,6 @@ const TASKS_PER_NODE_MAX: u32 = 0xffff;
 /// assert_eq!(layout.ranks(), Some(vec![vec![0], vec![1, 2, 3, 4]]));
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Layout {
     /// The number of tasks.
     pub tasks: u32,

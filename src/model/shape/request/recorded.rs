@@ -5,13 +5,12 @@
 //! use the real request.
 
 use super::flags::{IMPLICIT_MAX_NODES, PARTITION_ASSIGNED};
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
-use crate::{Amounts, Cluster, Job, JobBase, JobChanges, JobSpec, Memory, annotation};
+use crate::{Amounts, CLUSTER_VERSION_DETAILS, Cluster, Job, JobBase, JobChanges, JobSpec, Memory};
 
 impl JobSpec {
     /// The CPUs, memory and billing that an update has recorded.
     pub fn recorded_tres(&self) -> Option<[u64; 3]> {
-        self.requests.get::<annotation::RecordedTres>()
+        self.requests.details.recorded_tres
     }
 }
 
@@ -19,7 +18,7 @@ impl Cluster {
     /// `ReqTRES` with billing.
     pub fn billed_request(&self, job: &Job) -> Amounts {
         let mut requested = self.requested_tres(job);
-        let fixed = || Some(job.spec.requests.get::<annotation::FixedBilling>()?.requested);
+        let fixed = || Some(job.details().fixed_billing?.requested);
         let known = job.spec.recorded_tres().map(|[.., billing]| billing).or_else(fixed);
         requested.billing =
             known.unwrap_or_else(|| self.billing(self.pricing_partition(job), &requested));
@@ -62,13 +61,13 @@ impl Cluster {
             _ => new.memory_mb,
         };
         new.billing = old.billing;
-        let mut estimate = job.spec.requests.get::<annotation::NodeEstimate>();
+        let mut estimate = job.details().node_estimate;
         if self.tracked_part(&new) != self.tracked_part(&old) {
             (new.billing, estimate) = (self.billing(partition, &new), None);
-            spec.requests.mark::<annotation::Unselected>(true);
+            spec.requests.details.set_unselected(true);
         }
-        spec.requests.set::<annotation::RecordedTres>(Some([new.cpus, new.memory_mb, new.billing]));
-        spec.requests.set::<annotation::NodeEstimate>(estimate);
+        spec.requests.details.set_recorded_tres(Some([new.cpus, new.memory_mb, new.billing]));
+        spec.requests.details.set_node_estimate(estimate);
         if changes.partitions.is_some() {
             spec.requests.bitflags &= !PARTITION_ASSIGNED;
         }

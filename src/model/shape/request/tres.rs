@@ -6,7 +6,7 @@ use super::gres::{GPU, gres_requests, total_gres};
 use super::memory::nonzero;
 use crate::{
     Amounts, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, GresRequest, Job, JobSpec,
-    MEMORY_SET, compat_rules,
+    MEMORY_SET, legacy,
 };
 
 impl Cluster {
@@ -21,7 +21,7 @@ impl Cluster {
     /// `ReqTRES` without billing: the submitted request, estimated for the first partition.
     pub fn requested_tres(&self, job: &Job) -> Amounts {
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::requested_tres(self, job);
+            return legacy::rules::requested_tres(self, job);
         }
         if job.requests_its_allocation() { Amounts::held(job) } else { self.submitted_tres(job) }
     }

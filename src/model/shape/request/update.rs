@@ -3,11 +3,10 @@
 use super::counts::{check_task_count, set_cpus, tasks_by_nodes};
 use super::flags::NTASKS_SET;
 use super::gres_counts::reconcile;
-use crate::cluster::version::CLUSTER_VERSION_DETAILS;
 use crate::job::update::{changed_request, changed_spec};
 use crate::{
-    CLUSTER_VERSION_LIMITS, Cluster, Errno, GresRequest, Job, JobBase, JobChanges, JobSpec,
-    MEMORY_SET, Refusal, Size, TresChanges, annotation, compat_rules,
+    CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Errno, GresRequest, Job, JobBase,
+    JobChanges, JobSpec, MEMORY_SET, Refusal, Size, TresChanges, legacy,
 };
 
 impl Cluster {
@@ -30,7 +29,7 @@ impl Cluster {
             return Ok(changed_spec(job, changes));
         }
         if self.version() < CLUSTER_VERSION_LIMITS {
-            return compat_rules::resolve_update(self, job, changes);
+            return legacy::rules::resolve_update(self, job, changes);
         }
         let mut spec = changed_request(job, self.submitted_request(job).into_owned(), changes);
         if changes.qos.is_some() {
@@ -49,11 +48,11 @@ impl Cluster {
             follow_nodes(&mut spec.size, changes);
         }
         if changes.moves_tasks() && spec.nodes_required.len() > spec.size.nodes_min as usize {
-            spec.requests.bitflags |= crate::NODES_ARE_CANDIDATES;
+            spec.requests.are_nodes_candidates = true;
         }
         if let Some((counts, frequency)) = changes.counts_and_frequency() {
             if changes.nodes.is_some() {
-                spec.requests.set::<annotation::NodeCounts>(Some(counts));
+                spec.requests.details.set_node_counts(Some(counts.to_owned()));
             }
             let frequency = frequency.or(job.spec.requests.tres_freq.as_deref());
             spec.requests.tres_freq = frequency.filter(|text| !text.is_empty()).map(str::to_owned);
@@ -105,13 +104,13 @@ pub(crate) fn follow_counts(spec: &mut JobSpec, changes: &JobChanges) -> Result<
         reconcile(&spec.requests, &mut spec.size)?;
     }
     if changes.moves_tasks() {
-        spec.requests.set::<annotation::TaskHosts>(None);
+        spec.requests.details.set_task_hosts(None);
     }
     if changes.nodes.is_some() {
-        spec.requests.set::<annotation::NodeCounts>(None);
+        spec.requests.details.set_node_counts(None);
     }
     if changes.changes_resources() {
-        spec.requests.set::<annotation::NodeEstimate>(None);
+        spec.requests.details.set_node_estimate(None);
     }
     Ok(spec.size.nodes_min > nodes)
 }

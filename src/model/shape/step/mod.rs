@@ -28,7 +28,6 @@ pub(crate) use resources::JobResources;
 
 /// The options of a step that [`StepSpec`] does not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StepOptions {
     /// `--threads-per-core`; 1 with `--hint=nomultithread`.
     pub threads_per_core: Option<u16>,

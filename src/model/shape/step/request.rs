@@ -9,7 +9,7 @@ use crate::{
 const GPU: &str = "gpu";
 
 impl Cluster {
-    /// Validates and completes a step request for [`Command::PlaceStep`](crate::Command).
+    /// Validates and completes a step request for [`Operation::PlaceStep`](crate::Command).
     ///
     /// `spec` has srun's values: `tasks` is 0 if srun leaves the count open, and the GRES are only
     /// in `asked`.

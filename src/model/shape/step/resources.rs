@@ -7,7 +7,7 @@ use flurm_base::{BitSet, work};
 use crate::step::create::TASKS_PER_NODE_MAX;
 use crate::{
     Cluster, CoreMap, GresPart, GresUses, Job, JobSpec, NodeAllocation, NodeAllocationState,
-    NodeBase, NodeName, Select, SelectUnit, Step, StepPart, extension, step_flags,
+    NodeBase, NodeName, Select, SelectUnit, Step, StepPart, step_flags,
 };
 
 /// slurm.h, `CPU_BIND_ONE_THREAD_PER_CORE`.
@@ -61,7 +61,7 @@ impl<'a> JobResources<'a> {
     /// The job's resources as if no step ran.
     pub(super) fn idle(cluster: &'a Cluster, job: &'a Job) -> Self {
         let follows_topology = cluster.version() >= crate::CLUSTER_VERSION_FABRIC
-            && cluster.setting::<extension::RanksIgnoreTopology>("").is_none();
+            && !cluster.settings.fabric.ranks_ignore_topology;
         let fabric = cluster.fabrics().of_partition(&job.partition).filter(|_| follows_topology);
         let node = |share: &'a NodeAllocation| {
             let node = cluster.node(&share.node)?;
@@ -96,7 +96,7 @@ impl<'a> JobResources<'a> {
             batch_host: nodes.iter().position(is_batch_host),
             next_node: cluster.step_details.next_node(job.id),
             tasks_per_node_max: cluster.settings().tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX),
-            caps_overlap: cluster.version() >= crate::cluster::version::CLUSTER_VERSION_DETAILS,
+            caps_overlap: cluster.version() >= crate::CLUSTER_VERSION_DETAILS,
             nodes,
         }
     }

@@ -6,7 +6,6 @@ use flurm_base::BitSet;
 
 /// How a task's CPUs relate to the `Cores` of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Affinity {
     /// All of the task's CPUs are among them.
     Within,
@@ -20,7 +19,6 @@ pub enum Affinity {
 
 /// The part of `--tres-bind` for one GRES.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeviceBind {
     /// The rule.
     pub rule: DeviceRule,
@@ -30,7 +28,6 @@ pub struct DeviceBind {
 
 /// A way to divide devices. The lists hold values and their repeat counts, and wrap around.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DeviceRule {
     /// `none`: every task has all devices.
     All,

@@ -9,7 +9,6 @@ use super::{Affinity, DeviceRule, Variables};
 
 /// A GRES whose devices are named in variables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DeviceKind {
     /// Whole GPUs.
     Gpu,
@@ -29,7 +28,6 @@ impl DeviceKind {
 
 /// Whether devices are listed in `SLURM_JOB_*` or `SLURM_STEP_*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Scope {
     /// A batch script, an interactive step, a prolog or an epilog.
     Job,
@@ -39,7 +37,6 @@ pub enum Scope {
 
 /// A device of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Device {
     /// The kernel CPU IDs of its `Cores`; empty without them.
     pub cpus: BitSet,
@@ -53,7 +50,6 @@ pub struct Device {
 
 /// What a job or step has of one GRES on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DeviceShare {
     /// The GRES.
     pub kind: DeviceKind,

@@ -31,7 +31,6 @@ pub struct Topology {
 
 /// A machine, with the node definition and the job's core specialization.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct NodeCpus<'a> {
     /// The machine.
     pub machine: &'a Topology,

@@ -38,7 +38,6 @@ pub struct BindRequest {
 
 /// Why a step's tasks cannot be bound. srun shows the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum BindError {
     /// A map or mask names a CPU outside this mask of the step's.
     #[error("CPU binding outside of job step allocation, allocated CPUs are: {0}.")]

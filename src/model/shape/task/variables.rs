@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 /// Variables to set or to unset. The last change of a name counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Variables(BTreeMap<&'static str, Option<String>>);
 
 impl Variables {

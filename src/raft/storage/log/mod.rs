@@ -55,7 +55,7 @@ impl LogConfig {
 
 /// Why a log could not be opened or used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LogError {
+pub enum LogError {
     /// An I/O operation failed.
     #[error("I/O error: {0}")]
     Io(#[from] io::Error),

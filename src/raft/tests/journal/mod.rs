@@ -7,6 +7,7 @@
 
 use std::path::PathBuf;
 
+use flurm_base::BoxError;
 use flurm_raft::{Handshake, StateMachine};
 
 /// A temporary directory, removed on drop.
@@ -48,7 +49,7 @@ impl StateMachine for Journal {
         bytes
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         let mut commands = Vec::new();
         let mut rest = bytes;
         while !rest.is_empty() {
@@ -68,11 +69,11 @@ impl StateMachine for Journal {
 pub(crate) struct Secret(pub(crate) u8);
 
 impl Handshake for Secret {
-    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, String> {
+    async fn prove(&self, challenge: &[u8; 32]) -> Result<Vec<u8>, BoxError> {
         Ok(challenge.iter().map(|byte| byte ^ self.0).collect())
     }
 
-    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), String> {
-        if self.prove(challenge).await? == proof { Ok(()) } else { Err("wrong secret".to_owned()) }
+    async fn verify(&self, _peer: u64, challenge: &[u8; 32], proof: &[u8]) -> Result<(), BoxError> {
+        if self.prove(challenge).await? == proof { Ok(()) } else { Err("wrong secret".into()) }
     }
 }

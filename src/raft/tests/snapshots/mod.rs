@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
+use flurm_base::BoxError;
 use flurm_raft::{Restorer, SnapshotChunks, StateMachine};
 
 use super::*;
@@ -183,7 +184,7 @@ impl StateMachine for Streamed {
         panic!("the whole snapshot was requested")
     }
 
-    fn restore(&mut self, _bytes: &[u8]) -> Result<(), String> {
+    fn restore(&mut self, _bytes: &[u8]) -> Result<(), BoxError> {
         panic!("the whole snapshot was restored")
     }
 
@@ -201,13 +202,13 @@ impl StateMachine for Streamed {
 }
 
 impl Restorer<Streamed> for Counts {
-    fn push(&mut self, bytes: &[u8]) -> Result<(), String> {
+    fn push(&mut self, bytes: &[u8]) -> Result<(), BoxError> {
         self.0 += bytes.iter().filter(|byte| **byte == 7).count();
         self.1 = self.1.max(bytes.len());
         Ok(())
     }
 
-    fn finish(self: Box<Self>, machine: &RwLock<Streamed>) -> Result<(), String> {
+    fn finish(self: Box<Self>, machine: &RwLock<Streamed>) -> Result<(), BoxError> {
         machine.write().unwrap().restored = *self;
         Ok(())
     }

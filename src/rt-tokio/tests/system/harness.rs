@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
+use flurm_base::BoxError;
+
 /// Time after which a case counts as hung.
 const CASE_TIME_MAX: Duration = Duration::from_secs(600);
 
@@ -109,19 +111,19 @@ pub(crate) fn main() -> ExitCode {
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn run(case: &Case) -> Result<(), String> {
+fn run(case: &Case) -> Result<(), BoxError> {
     let mut command = Command::new(std::env::current_exe().expect("this test knows its own path"));
     command.args(["--case", case.name]).stdin(Stdio::null()).process_group(0);
-    let mut child = command.spawn().map_err(|error| error.to_string())?;
+    let mut child = command.spawn()?;
     let started = Instant::now();
     loop {
-        match child.try_wait().map_err(|error| error.to_string())? {
+        match child.try_wait()? {
             Some(status) if status.success() => return Ok(()),
-            Some(status) => return Err(status.to_string()),
+            Some(status) => return Err(status.to_string().into()),
             None if started.elapsed() > CASE_TIME_MAX => {
-                child.kill().map_err(|error| error.to_string())?;
-                child.wait().map_err(|error| error.to_string())?;
-                return Err(format!("took longer than {CASE_TIME_MAX:?}"));
+                child.kill()?;
+                child.wait()?;
+                return Err(format!("took longer than {CASE_TIME_MAX:?}").into());
             }
             None => std::thread::sleep(Duration::from_millis(5)),
         }

@@ -38,7 +38,6 @@ const CHOICES_MAX: usize = 4;
 
 /// A forecast of a job's start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LikelyStart {
     /// The median.
     pub likely: Time,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use flurm_base::{JobId, Rng, Span, Time};
 use flurm_model::reservation_flags::{DAILY, IGNORE_JOBS, MAINT};
 use flurm_model::{
-    Actor, AssociationSource, Batch, Cluster, Command, JobSpec, Limit, Reply, Reservation, enforce,
+    Actor, AssociationSource, Batch, Cluster, JobSpec, Limit, Operation, Reply, Reservation,
+    enforce,
 };
 
 use super::likely_start;
@@ -95,7 +96,7 @@ impl Site {
         spec.user_name = Some("alice".into());
         change(&mut spec, self.now);
         let by = Actor { uid: 1_000, privileged: false };
-        match self.cluster.apply(&Command::Submit { at: self.now, key: None, by, spec }).reply {
+        match self.cluster.apply(&Operation::submit(None, by, spec).at(self.now)).reply {
             Reply::Submitted { job, .. } => job,
             other => panic!("{other:?}"),
         }
@@ -112,7 +113,8 @@ impl Site {
             users: vec![user.into()],
             ..Reservation::default()
         });
-        let command = Command::PutReservation { at: self.now, by: ROOT, create: true, reservation };
+        let command =
+            Operation::PutReservation { by: ROOT, create: true, reservation }.at(self.now);
         let reply = self.cluster.apply(&command).reply;
         assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
     }

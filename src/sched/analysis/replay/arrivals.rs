@@ -8,7 +8,6 @@ use super::RecordedJob;
 
 /// An event of a job on which another depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Milestone {
     /// `after`.
     Start,
@@ -18,7 +17,6 @@ pub enum Milestone {
 
 /// A job's dependencies, which determine its eligible time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Prerequisites {
     /// Its submission.
     pub submitted: Time,

@@ -52,13 +52,11 @@ const IDLE_MAX: u32 = 3;
 ///
 /// # Errors
 /// The configuration is rejected.
-pub fn replay(config: &Config, recorded: &[RecordedJob]) -> Result<Vec<ReplayOutcome>, String> {
-    let replayed = Replay::new(config, recorded).run(&mut |_| {});
-    replayed.map(|all| all.outcomes).map_err(|refusal| refusal.text)
+pub fn replay(config: &Config, recorded: &[RecordedJob]) -> Result<Vec<ReplayOutcome>, Refusal> {
+    Ok(Replay::new(config, recorded).run(&mut |_| {})?.outcomes)
 }
 
 /// The inputs of a replay.
-#[non_exhaustive]
 pub struct Replay<'r> {
     /// The cluster.
     pub config: &'r Config,
@@ -80,7 +78,6 @@ pub struct Replay<'r> {
 }
 
 /// The state of a replay after the scheduling passes of one instant.
-#[non_exhaustive]
 pub struct ReplayStep<'s> {
     /// The simulated cluster.
     pub cluster: &'s Cluster,
@@ -96,7 +93,6 @@ pub struct ReplayStep<'s> {
 
 /// The result of a replay, in input order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Replayed {
     /// The outcome of each job.
     pub outcomes: Vec<ReplayOutcome>,

@@ -32,7 +32,6 @@ pub struct SwfError {
 
 /// A trace in the Standard Workload Format.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SwfTrace {
     /// The jobs that ran.
     pub jobs: Vec<RecordedJob>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
     Actor, Batch, BatchEnd, Cluster, ClusterAct, Command, Event, FORMAT_VERSION, JobSpec,
-    LimitUsage, Node, NodeFacts, Reason, Refusal, Reply,
+    LimitUsage, Node, NodeFacts, Operation, Reason, Refusal, Reply,
 };
 
 use super::{Milestone, PASS_EVERY, Replay, ReplayOutcome};
@@ -44,8 +44,8 @@ impl<'r> World<'r> {
         config.settings.power.saves = false;
         (config.settings.programs, config.settings.recording) = Default::default();
         let mut cluster = Cluster::default();
-        cluster.apply(&Command::OfCluster { at, act: ClusterAct::Finalize(FORMAT_VERSION) });
-        if let Reply::Refused(refusal) = cluster.apply(&Command::Configure { at, config }).reply {
+        cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(at));
+        if let Reply::Refused(refusal) = cluster.apply(&Operation::configure(config).at(at)).reply {
             return Err(refusal);
         }
         for command in Vec::from_iter(cluster.nodes().map(|node| registration(node, at))) {
@@ -101,8 +101,8 @@ impl<'r> World<'r> {
         specs[0].batch = Some(Arc::clone(&self.script));
         let (key, by) = (None, Actor { uid: specs[0].uid, privileged: true });
         let command = match specs.len() {
-            1 => Command::Submit { at, key, by, spec: Box::new(specs.remove(0)) },
-            _ => Command::SubmitHet { at, key, by, specs, client: None },
+            1 => Operation::submit(key, by, Box::new(specs.remove(0))).at(at),
+            _ => Operation::SubmitHet { key, by, specs, client: None, submit_key: None }.at(at),
         };
         let text = match self.apply(&command) {
             Reply::Submitted { job, .. } => {
@@ -188,14 +188,14 @@ impl<'r> World<'r> {
             let (out_of_memory, node_restarted) = (false, false);
             let end =
                 BatchEnd { job, attempt, node, status: 0, errno: 0, out_of_memory, node_restarted };
-            self.apply(&Command::BatchComplete { at, end });
+            self.apply(&Operation::batch_complete(end).at(at));
         }
         for (job, attempt) in Vec::from_iter(self.cluster.time_limits_reached(at)) {
-            self.apply(&Command::TimeLimitReached { at, job, attempt });
+            self.apply(&Operation::TimeLimitReached { job, attempt }.at(at));
         }
         self.clean_up();
         if self.cluster.purge_next().is_some_and(|due| due <= at) {
-            self.apply(&Command::Purge { at });
+            self.apply(&Operation::Purge.at(at));
         }
     }
 
@@ -204,7 +204,7 @@ impl<'r> World<'r> {
             let allocation = self.cluster.job(job).and_then(|job| job.allocation.as_ref());
             let shares = allocation.iter().flat_map(|all| &all.shares);
             for node in Vec::from_iter(shares.map(|share| share.node.clone())) {
-                self.apply(&Command::EpilogComplete { at: self.now, job, attempt, node, rc: 0 });
+                self.apply(&Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(self.now));
             }
         }
     }
@@ -248,5 +248,11 @@ fn registration(node: &Node, at: Time) -> Command {
         gres: conf.gres.clone(),
         ..NodeFacts::default()
     });
-    Command::NodeRegistered { at, node: conf.name.clone(), facts, running: Vec::new() }
+    Operation::NodeRegistered {
+        node: conf.name.clone(),
+        facts,
+        running: Vec::new(),
+        features: None,
+    }
+    .at(at)
 }

@@ -17,7 +17,7 @@ mod selection;
 
 use flurm_base::JobId;
 use flurm_base::panics::contain;
-use flurm_model::{CLUSTER_VERSION_LIMITS, Cluster, Evaluation, Job, Reason};
+use flurm_model::{Cluster, Evaluation, Job, Reason};
 
 use crate::pass::state::Pass;
 use queue::Entry;
@@ -115,9 +115,7 @@ impl Pass<'_> {
             && !self.is_cut
             && policy.paused.is_empty()
             && !policy.booking.includes_licenses;
-        let cluster =
-            policy.cluster().filter(|it| applies && it.version() >= CLUSTER_VERSION_LIMITS);
-        let Some(cluster) = cluster else { return Vec::new() };
+        let Some(cluster) = policy.cluster().filter(|_| applies) else { return Vec::new() };
         // A fault here must not cost the pass its starts.
         let evaluated = contain(|| {
             let (jobs, entries) = self.queue_head(cluster, depth, is_last);

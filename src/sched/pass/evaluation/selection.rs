@@ -120,6 +120,9 @@ impl<'p> Evaluator<'p, '_> {
         match errno {
             Errno::InvalidQos => self.jobs[entry.job].set(Reason::QosNotAllowed),
             Errno::MissingPartitionGroup => self.jobs[entry.job].set(Reason::AccountNotAllowed),
+            _ if self.cluster.unknown_users().contains(&spec.uid) => {
+                self.jobs[entry.job].set(Reason::AccountNotAllowed);
+            }
             _ => {}
         }
         Some(errno)

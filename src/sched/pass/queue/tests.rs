@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flurm_base::{JobId, Span, Time};
-use flurm_model::{Command, JobBase, NodeName};
+use flurm_model::{JobBase, NodeName, Operation};
 use proptest::prelude::*;
 
 use crate::analysis::replay::World;
@@ -44,7 +44,7 @@ proptest! {
 
             let few = Snapshot::among(&world.cluster, world.now, &first, &places(&whole, &first));
             let starts = plan(&few).starts;
-            let schedule = Command::Schedule { at: world.now, starts, reasons: Vec::new() };
+            let schedule = Operation::schedule(starts, Vec::new()).at(world.now);
             world.apply(&schedule);
 
             let waits = |id: &&JobId| {

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use flurm_base::{JobId, Span};
-use flurm_model::{CLUSTER_VERSION_SHAPES, GresGrant, GresPart, JobSpec, Placement, Sharing, Size};
+use flurm_model::{GresGrant, GresPart, JobSpec, Placement, Sharing, Size};
 use proptest::prelude::*;
 
 use crate::plan;
-use crate::test_support::{
-    NOW, add_job, change_node, cluster, cluster_at, release, summary, version,
-};
+use crate::test_support::{NOW, add_job, change_node, cluster, release, summary};
 use crate::{ExpectedRelease, NodeView, Snapshot};
 
 fn gpus(snapshot: &mut Snapshot, at: usize, parts: &str, used: &[u64]) {
@@ -132,41 +130,36 @@ const NAMES: [&str; 3] = ["gpu", "gpu:a", "gpu:b"];
 fn world() -> impl Strategy<Value = Snapshot> {
     let node = (1u32..5, 0u64..3, 0u64..3, 0u64..3, 0u64..3, 0u32..4);
     let nodes = prop::collection::vec(node, 1..5);
-    (version(), nodes, prop::collection::vec(job_shape(), 1..5)).prop_map(
-        |(version, nodes, jobs)| {
-            let mut snapshot =
-                cluster_at(version, &nodes.iter().map(|node| node.0).collect::<Vec<_>>());
-            for (at, (cpus, a, b, used_a, used_b, used)) in nodes.iter().enumerate() {
-                gpus(
-                    &mut snapshot,
-                    at,
-                    &format!("gpu:a:{a},gpu:b:{b}"),
-                    &[*used_a.min(a), *used_b.min(b)],
-                );
-                let view = &mut snapshot.nodes[at];
-                view.cpus_used = (*used).min(*cpus);
-                view.jobs = view.cpus_used;
-            }
-            for (mut tasks, kind, mut count, device, least, most) in jobs {
-                if version >= CLUSTER_VERSION_SHAPES {
-                    // Admission refuses fewer tasks or `--gpus` than nodes.
-                    tasks = tasks.max(least);
-                    count = count.max(if kind == 2 { least.into() } else { 0 });
+    (nodes, prop::collection::vec(job_shape(), 1..5)).prop_map(|(nodes, jobs)| {
+        let mut snapshot = cluster(&nodes.iter().map(|node| node.0).collect::<Vec<_>>());
+        for (at, (cpus, a, b, used_a, used_b, used)) in nodes.iter().enumerate() {
+            gpus(
+                &mut snapshot,
+                at,
+                &format!("gpu:a:{a},gpu:b:{b}"),
+                &[*used_a.min(a), *used_b.min(b)],
+            );
+            let view = &mut snapshot.nodes[at];
+            view.cpus_used = (*used).min(*cpus);
+            view.jobs = view.cpus_used;
+        }
+        for (mut tasks, kind, mut count, device, least, most) in jobs {
+            // Admission refuses fewer tasks or `--gpus` than nodes.
+            tasks = tasks.max(least);
+            count = count.max(if kind == 2 { least.into() } else { 0 });
+            wants(&mut snapshot, tasks, |spec| {
+                let text = Some(format!("{}:{count}", NAMES[usize::from(device)]));
+                let requests = &mut spec.requests;
+                match kind {
+                    0 => requests.tres_per_node = text,
+                    1 => requests.tres_per_task = text,
+                    _ => requests.tres_per_job = text,
                 }
-                wants(&mut snapshot, tasks, |spec| {
-                    let text = Some(format!("{}:{count}", NAMES[usize::from(device)]));
-                    let requests = &mut spec.requests;
-                    match kind {
-                        0 => requests.tres_per_node = text,
-                        1 => requests.tres_per_task = text,
-                        _ => requests.tres_per_job = text,
-                    }
-                    (spec.size.nodes_min, spec.size.nodes_max) = (least, most);
-                });
-            }
-            snapshot
-        },
-    )
+                (spec.size.nodes_min, spec.size.nodes_max) = (least, most);
+            });
+        }
+        snapshot
+    })
 }
 
 /// Free devices of the given type on a node.
@@ -182,7 +175,7 @@ fn free(node: &NodeView, device: usize) -> u64 {
 }
 
 /// Whether any set of nodes with any spread could take the job.
-fn could_start(shape: &JobShape, nodes: &[NodeView], is_legacy: bool) -> bool {
+fn could_start(shape: &JobShape, nodes: &[NodeView]) -> bool {
     let (tasks, kind, count, device, least, most) = *shape;
     (1u32..1 << nodes.len()).any(|set| {
         let chosen: Vec<&NodeView> = nodes
@@ -193,10 +186,9 @@ fn could_start(shape: &JobShape, nodes: &[NodeView], is_legacy: bool) -> bool {
             .collect();
         let size = chosen.len() as u32;
         // As in Slurm, the tasks may need more nodes than `--gpus`, and each node then gets a GPU.
-        let total = if is_legacy { count } else { count.max(size.into()) };
-        let total = if kind == 2 { total } else { 0 };
+        let total = if kind == 2 { count.max(size.into()) } else { 0 };
         size >= least
-            && (is_legacy || size <= tasks)
+            && size <= tasks
             && most.is_none_or(|most| size <= most)
             && spreads(&chosen, tasks.max(size).max(least), total, kind, count, usize::from(device))
     })
@@ -262,7 +254,7 @@ proptest! {
         let shape @ (tasks, kind, ..) = shape_of(&first.spec);
         // Like Slurm's, the search can miss a placement of `--gpus` with unequal tasks per GPU.
         if starts || kind != 2 || tasks == 1 {
-            prop_assert_eq!(starts, could_start(&shape, &snapshot.nodes, snapshot.rules().is_legacy));
+            prop_assert_eq!(starts, could_start(&shape, &snapshot.nodes));
         }
     }
 }

@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use flurm_base::BoxError;
 use flurm_wire::messages::NodeAddrsAnswer;
 use flurm_wire::{Message, Release};
 
@@ -72,7 +73,7 @@ impl Clients {
 
     /// Runs a client with the configuration in subdirectory `part`, and returns its output. With
     /// `fails`, a nonzero exit is accepted.
-    pub(crate) fn run(&self, part: &str, words: &[&str], fails: bool) -> Result<String, String> {
+    pub(crate) fn run(&self, part: &str, words: &[&str], fails: bool) -> Result<String, BoxError> {
         let mut line: Vec<String> = ["timeout", CLIENT_MAX_S].map(str::to_owned).to_vec();
         if let Some(root) = side::root(self.release) {
             let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/side-root");
@@ -103,7 +104,9 @@ impl Clients {
         let complained = fails && matches!(output.status.code(), Some(0..100));
         if !output.status.success() && !complained {
             let status = output.status;
-            return Err(format!("{status}: {}{}", text(&output.stdout), text(&output.stderr)));
+            return Err(
+                format!("{status}: {}{}", text(&output.stdout), text(&output.stderr)).into()
+            );
         }
         // Some clients print the host name, and some write only to stderr.
         let host = hostname();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use flurm_base::BoxError;
+
 /// Output format of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
@@ -19,7 +21,7 @@ pub(crate) enum Form {
 pub(crate) type Shown = BTreeMap<String, Vec<String>>;
 
 /// Parses `text` in the given format.
-pub(crate) fn parse(form: Form, text: &str) -> Result<Shown, String> {
+pub(crate) fn parse(form: Form, text: &str) -> Result<Shown, BoxError> {
     let mut shown = Shown::new();
     let mut put = |label: &str, value: &str| {
         shown.entry(label.trim().to_owned()).or_default().push(value.trim().to_owned());

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use flurm_base::BoxError;
 use flurm_wire::frame::{self, LENGTH_BYTES};
 use flurm_wire::hash::{Coverage, HashKind, check_hash, hash_block};
 use flurm_wire::{DbdMessage, Message, Registry, Release, Wire, Writer, persist};
@@ -77,39 +78,39 @@ fn is_persistent(path: &Path) -> bool {
 }
 
 /// Checks the framing, and returns the message type and body.
-fn check_frame(release: Release, bytes: &[u8]) -> Result<(u16, &[u8]), String> {
-    let parts = frame::split(&bytes[LENGTH_BYTES..]).map_err(|error| error.to_string())?;
+fn check_frame(release: Release, bytes: &[u8]) -> Result<(u16, &[u8]), BoxError> {
+    let parts = frame::split(&bytes[LENGTH_BYTES..])?;
     if parts.header.release != release {
-        return Err(format!("is of release {}", parts.header.release));
+        return Err(format!("is of release {}", parts.header.release).into());
     }
     if let Some(auth) = &parts.auth {
         let mut w = Writer::new(release);
         auth.encode(&mut w);
         if w.bytes() != parts.auth_bytes {
-            return Err(difference(w.bytes(), parts.auth_bytes));
+            return Err(difference(w.bytes(), parts.auth_bytes).into());
         }
     }
     let again = frame::build_raw(&parts.header, parts.auth_bytes, parts.body);
     if again != bytes {
-        return Err(difference(&again, bytes));
+        return Err(difference(&again, bytes).into());
     }
     Ok((parts.header.msg_type, parts.body))
 }
 
-fn check_body<M: Registry>(msg_type: u16, release: Release, body: &[u8]) -> Result<(), String> {
-    let message = M::decode(msg_type, release, body).map_err(|error| error.to_string())?;
+fn check_body<M: Registry>(msg_type: u16, release: Release, body: &[u8]) -> Result<(), BoxError> {
+    let message = M::decode(msg_type, release, body)?;
     let again = message.to_bytes(release);
-    if again == body { Ok(()) } else { Err(difference(&again, body)) }
+    if again == body { Ok(()) } else { Err(difference(&again, body).into()) }
 }
 
-fn check(release: Release, path: &Path) -> Result<(), String> {
+fn check(release: Release, path: &Path) -> Result<(), BoxError> {
     let bytes = bytes_in(path);
     let prefix = bytes.first_chunk::<LENGTH_BYTES>().ok_or("no length")?;
     if u32::from_be_bytes(*prefix) as usize != bytes.len() - LENGTH_BYTES {
-        return Err(format!("announces {prefix:?} bytes"));
+        return Err(format!("announces {prefix:?} bytes").into());
     }
     if is_persistent(path) {
-        let parts = persist::split(&bytes[LENGTH_BYTES..]).map_err(|error| error.to_string())?;
+        let parts = persist::split(&bytes[LENGTH_BYTES..])?;
         if DbdMessage::registered(parts.msg_type, release).is_some() {
             return check_body::<DbdMessage>(parts.msg_type, release, parts.body);
         }

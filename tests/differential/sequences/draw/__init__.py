@@ -73,9 +73,8 @@ def with_migration(drawn: Sequence, release: str, key: str) -> Sequence:
 
 
 def _for_release(command: str, release: str) -> str:
-    """Leaves out what only later releases offer: suspension by the owner, and lists of QOS."""
-    if release != REFERENCE:
-        command = re.sub(r"^owner(?=: scontrol (suspend|resume) )", "root", command)
+    """Leaves out lists of QOS for 22.05, and suspension by the owner, a fault of 26.05.5."""
+    command = re.sub(r"^owner(?=: scontrol (suspend|resume) )", "root", command)
     if release == "22.05" and "sacctmgr" not in command:
         command = re.sub(r"((?:-q |QOS=)\w+),\w+", r"\1", command)
     return command

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use flurm_base::BoxError;
 use flurm_base::panics::Panic;
 use flurm_model::CodecError;
 
@@ -35,8 +36,8 @@ pub(crate) enum OfflineError {
     #[error("{problem}; the directory has the states from {first} to {last}")]
     OutOfRange { problem: String, first: u64, last: u64 },
     /// Reported by the reader of the log or the backup.
-    #[error("{0}")]
-    Damaged(String),
+    #[error(transparent)]
+    Damaged(BoxError),
     #[error(transparent)]
     Io(#[from] io::Error),
 }

@@ -28,7 +28,7 @@ pub(super) fn archive(directory: &Path) -> Result<Archive, OfflineError> {
         if files.keys().all(|name| name == MARK_FILE) {
             return Err(without_log(directory));
         }
-        Archive::read(&files).map_err(OfflineError::Damaged)
+        Archive::read(&files).map_err(|error| OfflineError::Damaged(error.into()))
     };
     (1..ATTEMPTS).fold(attempt(), |result, _| result.or_else(|_| attempt()))
 }
@@ -79,7 +79,7 @@ pub(super) async fn backup(path: &Path) -> Result<(Header, Cluster), OfflineErro
     }
     let env = Tokio::new();
     let file = env.fs().open(path, OpenMode::Read).await?;
-    backup::read_state(&file).await.map_err(OfflineError::Damaged)
+    backup::read_state(&file).await.map_err(|error| OfflineError::Damaged(error.into()))
 }
 
 /// Why the directory's controller has halted, if it has.

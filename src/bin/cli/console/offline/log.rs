@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 use std::ops::RangeInclusive;
 
-use flurm_model::{Applied, Command, Event, Reply};
+use flurm_model::{Applied, Event, Operation, Reply};
 use flurm_raft::{Archive, Archived, ArchivedEntry};
 use serde::Serialize;
 
@@ -53,13 +53,13 @@ fn row(archive: &Archive, entry: &ArchivedEntry) -> LogRow {
     let (name, effects) = match (&entry.what, &command) {
         (Archived::Blank, _) => (String::from("NewLeader"), String::new()),
         (Archived::Members(members), _) => (String::from("Membership"), members.join(", ")),
-        (Archived::Command(_), Some(command)) => (variant_name(command.unwrapped()), String::new()),
+        (Archived::Command(_), Some(command)) => (variant_name(&command.operation), String::new()),
         (Archived::Command(_), None) => (String::from("Unreadable"), String::new()),
     };
     LogRow {
         index: entry.index,
         term: flurm_raft::term_in_epoch(entry.term),
-        time: command.and_then(|command| command.at()).map(|at| at.secs()),
+        time: command.and_then(|command| command.time()).map(|at| at.secs()),
         committed: Some(entry.index) <= super::committed(archive),
         command: name,
         effects,
@@ -67,7 +67,7 @@ fn row(archive: &Archive, entry: &ArchivedEntry) -> LogRow {
 }
 
 /// Takes the name from the start of the `Debug` output, and stops it before the fields.
-fn variant_name(command: &Command) -> String {
+fn variant_name(operation: &Operation) -> String {
     struct FirstWord(String);
     impl fmt::Write for FirstWord {
         fn write_str(&mut self, text: &str) -> fmt::Result {
@@ -77,7 +77,7 @@ fn variant_name(command: &Command) -> String {
     }
     let mut name = FirstWord(String::new());
     // The error is the writer's own.
-    let _ = write!(name, "{command:?}");
+    let _ = write!(name, "{operation:?}");
     name.0
 }
 

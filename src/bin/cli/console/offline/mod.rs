@@ -11,7 +11,7 @@ use std::path::Path;
 
 use flurm_base::Time;
 use flurm_ctld::StartEstimates;
-use flurm_ctld::inspect::{self, Caller, Context, Query, QueryError, Reply};
+use flurm_query::inspect::{self, Caller, Context, Query, QueryError, Reply};
 use flurm_raft::Archive;
 use serde::Serialize;
 

@@ -4,9 +4,9 @@ use std::ops::RangeInclusive;
 
 use flurm_base::Time;
 use flurm_base::panics::contain;
-use flurm_ctld::events::EventLog;
 use flurm_host::controller::recovery::discarded_entries;
 use flurm_model::{Applied, Cluster, Command};
+use flurm_query::events::EventLog;
 use flurm_raft::{Archive, Archived, ArchivedEntry};
 
 use super::error::OfflineError;
@@ -74,7 +74,7 @@ impl State {
         let cluster = restore(&snapshot.data)?;
         // A snapshot has no time of its own.
         let covered = archive.entries.iter().rev().filter(|entry| entry.index <= start);
-        let logged = covered.into_iter().find_map(|entry| command(entry).ok()??.at());
+        let logged = covered.into_iter().find_map(|entry| command(entry).ok()??.time());
         let of_jobs = cluster.jobs().map(|job| job.end.max(job.start).max(Some(job.submit)));
         let of_nodes = cluster.nodes().map(|node| node.registered);
         let now = logged.or_else(|| of_jobs.chain(of_nodes).flatten().max());
@@ -96,7 +96,7 @@ impl State {
                 let applied = contain(|| self.cluster.apply(&command))
                     .map_err(|panic| OfflineError::Apply { index: next, source: panic })?;
                 self.events.applied(next, &command, &applied.events, &self.cluster);
-                self.now = command.at().unwrap_or(self.now);
+                self.now = command.time().unwrap_or(self.now);
                 observe(next, &applied);
             }
             // The controller continued from its snapshot, which an older release may have written.

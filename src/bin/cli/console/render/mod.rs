@@ -5,7 +5,7 @@ mod nodes;
 pub(super) mod raft;
 
 use flurm_base::{Span, Time};
-use flurm_ctld::inspect::{Counts, Group, Page, Reply, Summary, Usage};
+use flurm_query::inspect::{Counts, Group, Page, Reply, Summary, Usage};
 
 use super::text::{clipped, escaped, fields, json, table};
 use crate::cli::operate::time_text;

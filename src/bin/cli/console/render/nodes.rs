@@ -1,6 +1,6 @@
 //! Nodes and partitions.
 
-use flurm_ctld::inspect::{NodeDetail, NodeRow, Page, PartitionRow};
+use flurm_query::inspect::{NodeDetail, NodeRow, Page, PartitionRow};
 
 use super::{CELL_MAX, footer, optional, time_limit};
 use crate::cli::console::text::{clipped, fields, table};

@@ -1,7 +1,8 @@
 //! The address of a local cluster's dashboard.
 
+use flurm_base::BoxError;
+use flurm_host::Caller;
 use flurm_host::admin::Client;
-use flurm_host::inquiry::Caller;
 use flurm_rt_tokio::Tokio;
 
 use super::directory::Directory;
@@ -11,7 +12,7 @@ use crate::cli::dashboard::link;
 pub(super) async fn announce(dir: &Directory, caller: &Caller) {
     let link = async {
         let client = Client::new(Tokio::new(), &dir.slurm_conf(), caller.clone()).await?;
-        link(&client).await.map_err(|error| error.to_string())
+        Ok::<_, BoxError>(link(&client).await?)
     };
     match link.await {
         Ok((link, _)) => {

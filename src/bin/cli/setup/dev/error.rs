@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use flurm_base::BoxError;
 use flurm_host::admin::CallError;
 
 use super::directory::REMEDY;
@@ -71,8 +72,8 @@ pub(crate) enum DevError {
     #[error("{name} {failure}; {log} ends with:\n  {tail}")]
     Daemon { name: String, failure: String, log: PathBuf, tail: String },
     /// The cluster cannot be asked.
-    #[error("{0}")]
-    Client(String),
+    #[error(transparent)]
+    Client(BoxError),
     #[error(transparent)]
     Setup(#[from] SetupError),
     #[error(transparent)]

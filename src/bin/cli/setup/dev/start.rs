@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use flurm_conf::Conf;
 use flurm_ctld::Identity;
+use flurm_host::Caller;
 use flurm_host::admin::{Client, DaemonInfo, Endpoint, Request};
-use flurm_host::inquiry::Caller;
 use flurm_rt::Ident;
 use flurm_rt_tokio::{Tokio, Users};
 
@@ -177,8 +177,9 @@ fn wait_until_detached(dir: &Directory, name: &str, mut child: Child) -> Result<
 
 /// Waits until every controller has a quorum and serves accounting, and every node has registered.
 async fn wait_until_ready(dir: &Directory, conf: &Conf) -> Result<(), DevError> {
-    let client =
-        Client::new(Tokio::new(), &dir.slurm_conf(), caller()).await.map_err(DevError::Client)?;
+    let client = Client::new(Tokio::new(), &dir.slurm_conf(), caller())
+        .await
+        .map_err(|error| DevError::Client(error.into()))?;
     let nodes = conf.nodes.iter().map(|node| {
         let endpoint =
             Endpoint { name: node.name.clone(), host: node.addr.clone(), port: node.port };

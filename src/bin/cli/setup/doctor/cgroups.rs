@@ -66,7 +66,9 @@ pub(super) fn check(site: &Site, out: &mut Section<'_>) {
     }
     let needed = match needed(site) {
         Ok(needed) => needed,
-        Err(errors) => return out.fail(errors, "correct the file; see `flurm conf check`"),
+        Err(errors) => {
+            return out.fail(errors.to_string(), "correct the file; see `flurm conf check`");
+        }
     };
     let keys = needed.iter().map(|(key, _)| *key).collect::<Vec<_>>().join(", ");
     let found = Hierarchies::parse(&fs::read_to_string("/proc/self/mounts").unwrap_or_default());

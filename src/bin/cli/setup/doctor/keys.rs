@@ -39,6 +39,11 @@ pub(super) async fn check_local(site: &Site, out: &mut Section<'_>) -> bool {
         }
         if let Some(keys) = given("jwks") {
             check_file(&keys, &slurm_rule(site, 0o002, 1), out);
+            if given("issuer").is_none() || given("audience").is_none() {
+                let message =
+                    "tokens that the issuer of jwks= has made for other applications are accepted";
+                out.warn(message, "add issuer= and audience= to AuthAltParameters");
+            }
         }
     }
     match conf.auth_type.rsplit('/').next() {

@@ -36,7 +36,7 @@ async fn examine(conf: &Path) -> Report {
         Ok(site) => site,
         Err(errors) => {
             let remedy = "correct the file, select another with --conf, or run `flurm init`";
-            report.about(Check::Configuration).fail(errors, remedy);
+            report.about(Check::Configuration).fail(errors.to_string(), remedy);
             return report;
         }
     };

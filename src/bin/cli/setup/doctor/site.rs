@@ -36,8 +36,6 @@ pub(crate) enum SiteError {
     Io(#[from] io::Error),
 }
 
-flurm_base::into_string!(SiteError);
-
 /// The kinds of daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {

@@ -132,7 +132,7 @@ impl Survey {
             // `PrivateData` may hide the nodes.
             let known = known.await.unwrap_or_default();
             self.absent_nodes = known.daemons.absent_nodes;
-            let slurmd: BTreeSet<String> = known.slurmd_nodes.into_iter().flatten().collect();
+            let slurmd: BTreeSet<String> = known.slurmd_nodes.into_iter().collect();
             for (daemon, answer) in &mut self.daemons {
                 let listens =
                     matches!(answer, Answer::Foreign | Answer::Silent | Answer::Refused(_));

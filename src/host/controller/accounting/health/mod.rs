@@ -10,7 +10,6 @@ mod scrub;
 mod symptoms;
 
 use flurm_dbd::replication::{self, Cursor, Next};
-use flurm_model::CLUSTER_VERSION_FAULTS;
 use flurm_rt::{Env, WatchReceiver};
 use futures_util::future::{join, join_all};
 
@@ -55,12 +54,9 @@ pub(super) async fn healthy_peers<E: Env>(controller: &Controller<E>) -> Vec<(u6
 
 async fn ask<E: Env>(controller: &Controller<E>, id: u64) -> Option<(u64, Cursor)> {
     let window = window(controller.locked().cluster());
-    let may_be_older = controller.locked().cluster().version() < CLUSTER_VERSION_FAULTS;
-    let cursor = match peer::ask(controller, id, Question::Health, CURSOR_WAIT).await {
-        Some(Answer::Cursor(cursor)) => cursor,
-        // An older release does not know the question.
-        None if may_be_older => peer::cursors(controller, &[id]).await.pop()??,
-        _ => return None,
+    let Answer::Cursor(cursor) = peer::ask(controller, id, Question::Health, CURSOR_WAIT).await?
+    else {
+        return None;
     };
     // A peer that is still replaying its log does not know that it lacks trimmed entries.
     (replication::next(cursor, window) != Next::Recover).then_some((id, cursor))

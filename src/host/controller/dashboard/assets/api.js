@@ -118,3 +118,15 @@ async function json(reply) {
     throw error instanceof ApiError ? error : new ApiError(0, "the controller does not respond");
   }
 }
+
+/** Ends the user's sessions. Returns why that failed, or null. Other tokens have no session. */
+export async function endSession() {
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  try {
+    await json(fetch("api/sign-out", { method: "POST", headers: authorization(), signal }));
+    return null;
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    return error.status === 401 ? null : `Your session is still valid: ${error.message}`;
+  }
+}

@@ -1,6 +1,6 @@
 // Keeps the page and the connection status current, from sign-in to sign-out.
 
-import { ApiError, get, redeem } from "./api.js";
+import { ApiError, endSession, get, redeem } from "./api.js";
 import { byId, render } from "./dom.js";
 import { followEvents } from "./events.js";
 import * as output from "./output.js";
@@ -157,6 +157,14 @@ export function restartUpdates() {
       statusPoller.start({ repeat: true });
     },
   });
+}
+
+/** Forgets the token at once, and says if the controller could not end its session. */
+export async function signOut() {
+  const ending = endSession();
+  showSignIn();
+  const problem = await ending;
+  if (problem !== null && session.token() === null) showSignIn(problem);
 }
 
 /** @param {string} [problem] */

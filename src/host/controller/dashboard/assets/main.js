@@ -45,7 +45,7 @@ document.addEventListener("click", ({ target }) => {
   const action = target instanceof HTMLElement && target.dataset.action;
   if (action === "skip") byId("main").focus();
   if (action === "pause") app.togglePause();
-  if (action === "sign-out") app.showSignIn();
+  if (action === "sign-out") app.signOut();
 });
 
 document.addEventListener("keydown", (event) => {

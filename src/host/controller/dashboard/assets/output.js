@@ -86,7 +86,7 @@ function accept(reply) {
   if (reply.is_reset || state.cursor === null) state.tail = new Tail(reply.offset > 0);
   state.tail.append(bytes);
   const unread = reply.size - reply.offset - bytes.length;
-  state.reply = reply;
+  state.reply = { ...reply, warning: reply.warning ?? state.reply?.warning ?? null };
   // What would not be kept is skipped: a request without a cursor returns the end of the file.
   state.cursor = unread > TAIL_MAX ? null : reply.cursor;
   state.failure = null;
@@ -132,6 +132,7 @@ function content({ source, tail, reply, failure, hasEnded }) {
     text.some(Boolean)
       ? h("pre", region, text)
       : empty(hasEnded ? "There is no output." : "There is no output yet."),
+    reply.warning !== null && note(`${visible(reply.warning)}.`),
     tail.isPartial && note("Only the end of the file is shown."),
     failure !== null && note(`${visible(failure)}${hasEnded ? "" : "; retrying"}.`),
   );

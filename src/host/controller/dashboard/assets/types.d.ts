@@ -1,5 +1,5 @@
-// The fields of the API's replies that the pages use; see src/ctld/inspect/reply.rs and
-// src/ctld/dashboard.
+// The fields of the API's replies that the pages use; see src/query/inspect/reply.rs and
+// src/query/dashboard.
 // Only the type checker reads this file.
 
 import type { Content } from "./dom.js";
@@ -198,6 +198,7 @@ export interface JobOutput {
   offset: number;
   size: number;
   is_reset: boolean;
+  warning: string | null;
 }
 
 export interface History {

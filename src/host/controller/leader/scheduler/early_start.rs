@@ -10,7 +10,7 @@ use flurm_base::Time;
 use flurm_base::sync::Mutex;
 use flurm_conf::Conf;
 use flurm_ctld::StartEstimates;
-use flurm_model::{Addition, Cluster, Command, Reply};
+use flurm_model::{Cluster, Command, Operation, Reply};
 use flurm_rt::{Clock, Env};
 use flurm_sched::HeadHints;
 use futures_util::lock::MutexGuard;
@@ -31,12 +31,10 @@ impl<'a> EarlyStart<'a> {
         controller: &'a Controller<E>,
         submission: &Command,
     ) -> Option<Self> {
-        let Command::Allocate { key: Some(key), .. } = *submission else { return None };
-        let guard = Addition::Submission(key);
+        let Operation::Allocate { key: Some(key), .. } = submission.operation else { return None };
         let scheduling = controller.local().scheduling.try_lock()?;
         let (cluster, now) = (controller.cluster(), controller.env().clock().wall());
-        if cluster.version() < guard.version_needed()
-            || cluster.pending_count() > 0
+        if cluster.pending_count() > 0
             || cluster.federation().is_some()
             || super::must_wait(&cluster, now)
         {
@@ -46,8 +44,11 @@ impl<'a> EarlyStart<'a> {
         let is_long = decide::is_large(&cluster);
         let pass = move || start_after(Arc::unwrap_or_clone(cluster), &submission, now, conf);
         // A panic is left to the scheduler, which holds the job.
-        let start = decide::run::<E, _>(is_long, pass).await.ok()??;
-        Some(Self { command: start.with(guard), _scheduling: scheduling })
+        let mut command = decide::run::<E, _>(is_long, pass).await.ok()??;
+        if let Operation::Schedule { submission, .. } = &mut command.operation {
+            *submission = Some(key);
+        }
+        Some(Self { command, _scheduling: scheduling })
     }
 
     /// Proposes the start behind `submitting`, and returns the result of that.
@@ -64,7 +65,7 @@ impl<'a> EarlyStart<'a> {
             }
             reply
         };
-        super::log_starts(self.command.unwrapped());
+        super::log_starts(&self.command);
         let (reply, start) =
             futures_util::future::join(submitting, controller.propose(&self.command)).await;
         // If it has failed, the next pass starts the job.

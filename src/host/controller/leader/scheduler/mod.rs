@@ -18,7 +18,7 @@ use std::sync::Arc;
 use flurm_base::sync::Mutex;
 use flurm_base::{Span, Time};
 use flurm_ctld::SchedulerPass;
-use flurm_model::{Cluster, Command, Job, Start};
+use flurm_model::{Cluster, Command, Job, Operation, Start};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use flurm_sched::{Backlog, Culprit, ForecastAudit, HeadHints};
 
@@ -288,7 +288,7 @@ impl<E: Env> Task<E> {
         // Estimates never delay a start: a later pass finds them again.
         if only_revises && !decisions.evaluations.is_empty() {
             let act = flurm_model::ClusterAct::StoreEvaluations(decisions.evaluations);
-            commands.insert(0, Command::OfCluster { at: begun.wall, act });
+            commands.insert(0, Operation::OfCluster { act }.at(begun.wall));
         }
         self.pace.count_revision(begun, if only_revises { commands.len() } else { 0 });
         if commands.is_empty() && flurm_base::planted::is("host_planner_stops_when_idle") {
@@ -309,8 +309,13 @@ impl<E: Env> Task<E> {
         SchedulerPass { at, took, queue, backfilled, plans_ahead, is_cut }
     }
 
-    /// Proposes `commands` in order, while the term lasts.
+    /// Proposes `commands` in order, while the term lasts. None is proposed if a start rests on an
+    /// outdated view of its job's owner.
     async fn commit(&self, commands: Vec<Command>) -> Result<(), ProposeFailure> {
+        let jobs = Vec::from_iter(commands.iter().flat_map(starts_of).map(|start| start.job));
+        if !super::owners::confirm(&self.controller, self.term, &jobs).await? {
+            return Err(ProposeFailure::Busy);
+        }
         for command in commands {
             if self.controller.leading() != Some(self.term) {
                 return Err(ProposeFailure::NotLeader);
@@ -328,7 +333,8 @@ impl<E: Env> Task<E> {
             self.controller.metrics().scheduler.failures.inc();
             tracing::error!("holding JobId={job}, on which the scheduler failed: {panic}");
             let at = self.controller.env().clock().wall();
-            self.commit(vec![Command::Quarantine { at, job: *job, attempt: *attempt }]).await?;
+            self.commit(vec![Operation::Quarantine { job: *job, attempt: *attempt }.at(at)])
+                .await?;
         }
         Ok(())
     }
@@ -351,16 +357,19 @@ async fn blocking<E: Env, T: Send + 'static>(work: impl FnOnce() -> T + Send + '
     done.unwrap_or_else(|error| panic!("scheduler thread failed: {error}"))
 }
 
+fn starts_of(command: &Command) -> &[Start] {
+    match &command.operation {
+        Operation::Schedule { starts, .. } => starts,
+        _ => &[],
+    }
+}
+
 /// Logs the starts of a command, for `DebugFlags` and `SlurmSchedLogFile`.
 fn log_starts(command: &Command) {
-    let (Command::Schedule { starts, .. } | Command::ScheduleSelected { starts, .. }) = command
-    else {
-        return;
-    };
     let nodes = |start: &Start| {
         start.placements.iter().map(|placement| &*placement.node).collect::<Vec<_>>().join(",")
     };
-    for start in starts {
+    for start in starts_of(command) {
         let (job, partition) = (start.job.0, &start.partition);
         tracing::debug!(target: SCHEDULER, job, "starts in {partition} on {}", nodes(start));
     }

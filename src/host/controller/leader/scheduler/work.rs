@@ -9,7 +9,7 @@ use flurm_base::sync::Mutex;
 use flurm_base::{JobId, Time};
 use flurm_conf::Conf;
 use flurm_ctld::{Expected, StartEstimates};
-use flurm_model::{Cluster, Command, Reason, Start};
+use flurm_model::{Cluster, Command, Operation, Reason, Start};
 use flurm_sched::{
     Backlog, Culprit, Explanation, ForecastAudit, FullPass, HeadHints, Plan, PlannedStart,
     REASONS_MAX, STARTS_MAX, SampleSizes,
@@ -249,7 +249,7 @@ pub(super) fn commands(
             reasons.unwrap_or_default(),
         ));
     }
-    commands.extend(reasons.map(|reasons| Command::Schedule { at, starts: Vec::new(), reasons }));
+    commands.extend(reasons.map(|reasons| Operation::schedule(Vec::new(), reasons).at(at)));
     commands
 }
 
@@ -294,8 +294,8 @@ mod tests {
             time_limit: None,
         };
         let starts = batches(&Cluster::default(), (0..300).map(start).collect());
-        let size = |command: &Command| match command {
-            Command::Schedule { starts, reasons, .. } => (starts.len(), reasons.len()),
+        let size = |command: &Command| match &command.operation {
+            Operation::Schedule { starts, reasons, .. } => (starts.len(), reasons.len()),
             other => panic!("{other:?}"),
         };
         let commands =

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use flurm_base::{JobId, Span};
 use flurm_ctld::FactorQueue;
-use flurm_model::{CLUSTER_VERSION_POLICY, Cluster, Command, Reply, SiteFactorAct};
+use flurm_model::{Cluster, Operation, Reply, SiteFactorAct};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 
 use self::file::ScriptFile;
@@ -68,7 +68,6 @@ struct Task<E: Env> {
     /// Serial number of the last configuration that was acted on; `None` if this controller's files
     /// apply at once.
     serial: Option<u64>,
-    has_warned_of_version: bool,
     file: ScriptFile,
     queue: FactorQueue,
     /// The script that `process` and `causes` belong to.
@@ -92,7 +91,6 @@ impl<E: Env> Task<E> {
             term,
             // The files of a sole controller cannot be stale.
             serial: (settings.controllers.len() > 1).then_some(settings.files.serial),
-            has_warned_of_version: false,
             file: ScriptFile::default(),
             queue: FactorQueue::default(),
             script: None,
@@ -106,24 +104,17 @@ impl<E: Env> Task<E> {
     }
 
     async fn step(&mut self) -> Next {
-        let (serial, period, has_script, allowed) = {
+        let (serial, period, has_script) = {
             let replica = self.controller.locked();
             let cluster = replica.cluster();
             let settings = cluster.settings();
             let period = settings.priority.as_ref().map(|rules| rules.period);
-            let allowed = cluster.version() >= CLUSTER_VERSION_POLICY;
-            (settings.files.serial, period, cluster.site_factor_script().is_some(), allowed)
+            (settings.files.serial, period, cluster.site_factor_script().is_some())
         };
         let is_ordered = self.serial != Some(serial);
         let is_enabled = period.is_some() && self.controller.setup().conf().has_site_factor_lua();
-        if is_enabled && !allowed && !std::mem::replace(&mut self.has_warned_of_version, true) {
-            tracing::warn!(
-                "PrioritySiteFactorPlugin is not enforced before cluster version \
-                 {CLUSTER_VERSION_POLICY}; see `flurm upgrade finalize`"
-            );
-        }
         let is_kept = has_script && !is_ordered;
-        let Some(period) = period.filter(|_| allowed && (is_enabled || is_kept)) else {
+        let Some(period) = period.filter(|_| is_enabled || is_kept) else {
             if !has_script || self.remove().await {
                 self.serial = Some(serial);
             }
@@ -273,7 +264,7 @@ impl<E: Env> Task<E> {
             return false;
         }
         let at = self.controller.env().clock().wall();
-        let outcome = self.controller.propose(&Command::OfSiteFactor { at, act }).await;
+        let outcome = self.controller.propose(&Operation::OfSiteFactor { act }.at(at)).await;
         let is_done = matches!(outcome, Ok(Reply::Done));
         if !is_done {
             tracing::debug!("could not commit a change of the site factor: {outcome:?}");

@@ -25,7 +25,7 @@ use crate::controller::peers::Forwarded;
 use crate::controller::rpc::decide::{
     self, Inputs, LeaderView, QueryPermits, internal_error, log_refusal,
 };
-use crate::controller::rpc::leadership::{Leadership, require_configured};
+use crate::controller::rpc::leadership::{Leadership, require_serving};
 use crate::controller::rpc::reply::Response;
 use crate::controller::rpc::{lookup, remote_client};
 use crate::controller::state::Controller;
@@ -89,7 +89,7 @@ pub(super) async fn as_leader<E: Env>(
     if !planted_stale_read(sender.msg_type) {
         Leadership::confirmed(controller).await.ok()?;
     }
-    require_configured(controller).ok()?;
+    require_serving(controller).ok()?;
     accounting::await_first_associations(controller).await;
     let built = answer(controller, sender, message, release, LeaderView::own(controller)).await;
     Some(built.unwrap_or_else(|lookup| refuse(sender.identity(), message, &lookup, release)))
@@ -140,7 +140,7 @@ async fn catch_up<E: Env>(
         let applied = watch.until(|status| status.applied >= Some(grant.index));
         E::Rt::timeout(wait.duration(), applied).await.ok().flatten().ok_or(Unserved::Forward)?;
     }
-    require_configured(controller).or(Err(Unserved::NoLeader))?;
+    require_serving(controller).or(Err(Unserved::NoLeader))?;
     let files = controller.setup().files();
     if FilesKey::of(&files) != grant.files || !controller.locked().is_final() {
         return Err(Unserved::Forward);

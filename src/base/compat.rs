@@ -1,5 +1,0 @@
-//! Released names of renamed items. Each group is re-exported by the module that it is named for.
-
-pub(crate) mod root {
-    pub use crate::{CgroupLimits as Holds, ParseRequestKeyError as NotAKey};
-}

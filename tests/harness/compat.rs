@@ -1,3 +1,0 @@
-//! Released names of renamed items.
-
-pub use crate::conf::ClusterSpec as Shape;

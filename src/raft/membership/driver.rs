@@ -18,7 +18,7 @@ use crate::storage::stored::StoredVote;
 use crate::transport::handshake::Lane;
 use crate::transport::links::Links;
 use crate::transport::message::{Reply, Request, Survey};
-use crate::transport::server::Raft;
+use crate::transport::server::{Raft, survey};
 
 /// Timeout of a request to a member.
 static ANSWER_WAIT: Knob<Duration> = Knob::new(
@@ -105,8 +105,11 @@ impl<E: Env, S: StateMachine> MembershipDriver<'_, E, S> {
         removal::leave(self.raft, self.guard).await;
     }
 
+    /// The members that follow this leader closely. A log of another term proves nothing, however
+    /// long it is: its member may belong to an earlier epoch, and be about to halt.
     async fn caught_up(&self, reached: &BTreeSet<u64>) -> Vec<u64> {
-        let newest = self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
+        let Survey { term, last, .. } = survey(self.raft, self.guard);
+        let newest = last.unwrap_or(0);
         let queries = reached.iter().map(|id| async move {
             let link = self.links.link(*id, Lane::Control)?;
             match link.call(&Request::Survey, ANSWER_WAIT.get()).await {
@@ -116,6 +119,7 @@ impl<E: Env, S: StateMachine> MembershipDriver<'_, E, S> {
         });
         let is_close = |survey: &Survey| {
             !survey.joining
+                && survey.term == term
                 && survey.last.is_some_and(|last| newest <= last.saturating_add(BEHIND_MAX.get()))
         };
         let answers = join_all(queries).await.into_iter().flatten();

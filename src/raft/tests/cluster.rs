@@ -335,19 +335,39 @@ fn requests_are_forwarded_to_the_peers_handler() {
     });
 }
 
+/// Three members, of which the second has begun a new epoch as its only voter.
+async fn with_a_new_epoch(name: &str) -> Cluster {
+    let mut cluster = Cluster::started(name, 3, plain).await;
+    cluster.settled(cluster.propose(b"x").await).await;
+    cluster.stop(1).await;
+    let config = Config::new("test", 2, cluster.members.clone(), cluster.path(1));
+    let world = World::new(Arc::clone(&cluster.net));
+    let replacement =
+        flurm_raft::offline::Replacement::begin(&world, &config, "old").await.unwrap();
+    replacement.seed(1, Box::new(std::iter::empty())).await.unwrap();
+    replacement.finish().await.unwrap();
+    cluster.start(1).await.unwrap();
+    cluster
+}
+
+#[test]
+fn a_member_of_an_earlier_epoch_is_never_promoted() {
+    run(async {
+        let cluster = with_a_new_epoch("promotion").await;
+        let node = cluster.replicas[1].node();
+        for _ in 0..20 {
+            within(10, "a membership change", node.steer(&cluster.members)).await;
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        let waits = Steered::Waits("waiting for c1, c3 to catch up".to_owned());
+        assert_eq!(node.steer(&cluster.members).await, waits);
+    });
+}
+
 #[test]
 fn nothing_is_forwarded_to_a_later_epoch() {
     run(async {
-        let mut cluster = Cluster::started("epochs", 3, plain).await;
-        cluster.settled(cluster.propose(b"x").await).await;
-        cluster.stop(1).await;
-        let config = Config::new("test", 2, cluster.members.clone(), cluster.path(1));
-        let world = World::new(Arc::clone(&cluster.net));
-        let replacement =
-            flurm_raft::offline::Replacement::begin(&world, &config, "old").await.unwrap();
-        replacement.seed(1, Box::new(std::iter::empty())).await.unwrap();
-        replacement.finish().await.unwrap();
-        cluster.start(1).await.unwrap();
+        let cluster = with_a_new_epoch("epochs").await;
         for (_, replica) in cluster.alive() {
             replica.node().on_forward(|_, request| async { request });
         }

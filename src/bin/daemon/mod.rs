@@ -36,7 +36,9 @@ use crate::daemon::startup::PidFile;
 /// Delay before announcing readiness, which catches most startup failures.
 const START_WATCH: Duration = Duration::from_millis(300);
 /// Timeout for a graceful shutdown.
-const STOP_TIME_MAX: Duration = Duration::from_secs(5);
+const STOP_TIME_MAX: Duration = Duration::from_secs(15);
+/// How long a daemon that has shut down waits for threads that are blocked in a system call.
+const BLOCKED_THREADS_MAX: Duration = Duration::from_secs(5);
 
 /// How long a reloaded daemon may take to use an inherited socket again.
 const INHERITED_MAX: Duration = Duration::from_secs(60);
@@ -186,7 +188,7 @@ impl Daemon {
         telemetry::stop();
         // Before the runtime's shutdown, which may wait for a blocked thread while clients queue.
         let ended = ended.and_then(|()| reload::exec_if_prepared());
-        runtime.shutdown_timeout(STOP_TIME_MAX);
+        runtime.shutdown_timeout(BLOCKED_THREADS_MAX);
         if let (Some(Ok(_)), Some(path)) = (&pid_file, &self.pid_file) {
             // An unprivileged daemon may be unable to remove it; the next start overwrites it.
             let _ = std::fs::remove_file(path);

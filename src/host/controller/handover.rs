@@ -17,9 +17,11 @@ use crate::task::detach;
 const PREPARE_MAX: Duration = Duration::from_millis(500);
 /// How long the successor may take to win its election.
 const ELECTION_MAX: Duration = Duration::from_millis(1_500);
-/// How long a stopping controller waits for its open connections. With the limits above, it stays
-/// within the five seconds that a daemon has to stop.
-const DRAIN_MAX: Duration = Duration::from_secs(2);
+/// How long a stopping controller waits for its open connections: the default `MessageTimeout`. With
+/// the limits above, it stays within the 15 seconds that a daemon has to stop.
+pub(crate) const STOP_DRAIN_MAX: Duration = Duration::from_secs(10);
+/// The same before a reload. It is shorter, because new clients wait meanwhile.
+pub(crate) const RELOAD_DRAIN_MAX: Duration = Duration::from_secs(2);
 /// Number of entries by which a successor may be behind.
 const BEHIND_MAX: u64 = 1_000;
 /// Pause before a transfer is tried again.
@@ -110,8 +112,8 @@ pub(crate) async fn take_over<E: Env>(controller: &Controller<E>) -> Result<(), 
     outcome.unwrap_or(Err(TakeoverError::Timeout))
 }
 
-/// Hands over, closes the client ports and finishes the requests in flight.
-pub(crate) async fn retire<E: Env>(controller: &Controller<E>) {
+/// Hands over, closes the client ports and gives the requests in flight `drain_max` to finish.
+pub(crate) async fn retire<E: Env>(controller: &Controller<E>, drain_max: Duration) {
     controller.begin_stopping();
     if controller.leading().is_some()
         && controller.raft().status().voters.len() > 1
@@ -120,8 +122,8 @@ pub(crate) async fn retire<E: Env>(controller: &Controller<E>) {
         tracing::warn!("could not transfer leadership: {text}");
     }
     controller.local().sessions.set_closed(true);
-    if !controller.local().sessions.idle_within::<E>(DRAIN_MAX).await {
-        tracing::warn!("closing connections that are still open after {DRAIN_MAX:?}");
+    if !controller.local().sessions.idle_within::<E>(drain_max).await {
+        tracing::warn!("closing connections that are still open after {drain_max:?}");
     }
 }
 

@@ -211,8 +211,12 @@ async fn run_until<E: Env>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), ControllerError> {
     let retire = async {
-        E::Rt::select2(Box::pin(stop), Box::pin(controller.local().retirement.notified())).await;
-        handover::retire(controller).await;
+        let reload = Box::pin(controller.local().retirement.notified());
+        let drain_max = match E::Rt::select2(Box::pin(stop), reload).await {
+            Select2::First(()) => handover::STOP_DRAIN_MAX,
+            Select2::Second(()) => handover::RELOAD_DRAIN_MAX,
+        };
+        handover::retire(controller, drain_max).await;
     };
     // `scontrol shutdown` stops all controllers, so there is nobody to hand over to.
     let stop = async {

@@ -1,7 +1,11 @@
 //! Transfers of leadership, and the voter that only flurm.conf names.
 
+use std::io::Read;
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
 use flurm_tests::conf::against_slurm;
-use flurm_tests::{Cluster, ClusterSpec, eventually, skip};
+use flurm_tests::{Cluster, ClusterSpec, eventually, http, skip};
 
 use super::{flurm, healthy, runbook, under_load};
 use crate::{alice, reaches};
@@ -78,4 +82,22 @@ fn a_frozen_first_controller_is_reported_and_bypassed() {
     let history = flurm(&root, &["conf", "history"]);
     assert!(first.signal("CONT"));
     assert!(history.ok().contains("IN FORCE"));
+}
+
+#[test]
+fn a_stopping_controller_waits_for_a_slow_client() {
+    if against_slurm() {
+        return skip("needs FLURM's controller");
+    }
+    let cluster = Cluster::start(&ClusterSpec::small().nodes(1));
+    let (controller, slow) = (cluster.daemon("c1").unwrap(), Duration::from_secs(4));
+    let connecting = Instant::now();
+    let mut stream = TcpStream::connect(http::controller(&cluster, "c1")).unwrap();
+    assert!(controller.signal("TERM"));
+    stream.set_read_timeout(Some(slow)).unwrap();
+    let read = stream.read(&mut [0]);
+    // The kernel may round the timeout down.
+    assert!(slow * 3 / 4 <= connecting.elapsed(), "the connection ended early: {read:?}");
+    drop(stream);
+    controller.wait_gone();
 }

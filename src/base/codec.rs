@@ -28,24 +28,46 @@ impl PartialEq for Error {
     }
 }
 
+/// Counts bytes, and may keep them. Each type of writer would compile every serializer again.
+struct Output<'a> {
+    bytes: Option<&'a mut Vec<u8>>,
+    len: usize,
+}
+
+impl bincode::enc::write::Writer for Output<'_> {
+    #[inline]
+    fn write(&mut self, part: &[u8]) -> Result<(), bincode::error::EncodeError> {
+        self.len += part.len();
+        if let Some(bytes) = &mut self.bytes {
+            bytes.extend_from_slice(part);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the number of bytes written.
+fn write<T: Serialize>(value: &T, bytes: Option<&mut Vec<u8>>) -> usize {
+    let mut output = Output { bytes, len: 0 };
+    bincode::serde::encode_into_writer(value, &mut output, bincode::config::standard())
+        .expect("writing to memory cannot fail and stored types are serialisable");
+    output.len
+}
+
 /// Serializes a value.
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    bincode::serde::encode_to_vec(value, bincode::config::standard())
-        .expect("writing to memory cannot fail and stored types are serialisable")
+    let mut bytes = Vec::new();
+    encode_into(value, &mut bytes);
+    bytes
 }
 
 /// Appends the output of [`encode`] to `bytes`.
 pub fn encode_into<T: Serialize>(value: &T, bytes: &mut Vec<u8>) {
-    bincode::serde::encode_into_std_write(value, bytes, bincode::config::standard())
-        .expect("writing to memory cannot fail and stored types are serialisable");
+    write(value, Some(bytes));
 }
 
 /// The length of the output of [`encode`], computed without producing it.
 pub fn encoded_len<T: Serialize>(value: &T) -> usize {
-    let mut size = bincode::enc::write::SizeWriter::default();
-    bincode::serde::encode_into_writer(value, &mut size, bincode::config::standard())
-        .expect("counting cannot fail and stored types are serialisable");
-    size.bytes_written
+    write(value, None)
 }
 
 /// Deserializes the output of [`encode`]. Fails on corrupt input or trailing bytes.

@@ -8,18 +8,19 @@ use flurm_wire::records::{NodeRegistrationAnswer, StepCreated};
 use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, StepId};
 
 use crate::access::rpc::authorize;
+use crate::action::Action;
 use crate::job::target;
 use crate::node::reports::tres_records;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request, code};
+use crate::request::{ReplyKind, Request, code};
 use crate::requests::table::route;
 
 /// Authorizes a request and runs its handler. A controller calls [`crate::decide`], which adds
 /// admission.
-pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Decision {
+pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     authorize(request.identity, request.message, cluster)
         .and_then(|()| route(request, cluster, now))
-        .unwrap_or_else(|refused| Decision::Reply(refused.message()))
+        .unwrap_or_else(|refused| Action::Reply(refused.message()))
 }
 
 /// The reply once a command is committed and applied.

@@ -39,7 +39,7 @@ pub use access::rpc::{authorize, authorize_local};
 pub use access::token::TokenPolicy;
 pub use access::visibility::Visibility;
 pub use access::{submit_host, uses_allow_groups};
-pub use action::{Action, decide};
+pub use action::{Action, CommandInputs, decide};
 pub use admin::trigger::{TriggerCall, program_of as trigger_program};
 pub use admin::tuning::tune_of;
 pub use config::{add_flurm_settings, cluster_config, setting_details};
@@ -51,7 +51,6 @@ pub use flurm_wire::launch_fields::{
 pub use job::admission::{accepted_before, is_accepted, rejected_before};
 pub use job::allocate::{immediate_refusal, not_now};
 pub use job::cron::{refused as crontab_refused, times as cron_of};
-pub use job::data_budget::within_disk_space;
 pub use job::kill::committed_many;
 pub use job::remote::{allocations_in, node_endpoints};
 pub use job::submit::{
@@ -63,7 +62,6 @@ pub use job::target::{Found, Target};
 pub use job::task_errors::refusal_reply;
 pub use job::update_admission::changes_association;
 pub use launch::needs_lease;
-pub use launch::pack_nodes::with_pack_nodes;
 pub use launch::prepare::UnsignedPrepare;
 pub use launch::{UnsignedLaunch, terminate_orphan};
 pub use lookups::{LookupFailure, Lookups, groups_to_name, is_for_groups, lookups};
@@ -94,7 +92,7 @@ pub use plugins::site_factor::{FactorBatch, FactorEvent, FactorQueue, FactorScri
 pub use plugins::throttle::SubmitThrottle;
 pub use policy::{Restrictions, scheduling_policy};
 pub use refused::Refused;
-pub use request::{Decision, Gather, ReplyKind, Request, WillRunQuery};
+pub use request::{Gather, ReplyKind, Request};
 pub use requests::size::exceeded_limit;
 pub use view::array::numbers as array_numbers;
 pub use view::build_info::{BuildFacts, build_info, version};

@@ -1,7 +1,7 @@
 //! Input and output types of the request handlers.
 
 use flurm_base::{JobId, RequestKey, Time};
-use flurm_model::{Cluster, Command, JobSpec, NodeName};
+use flurm_model::{Cluster, NodeName};
 use flurm_wire::Message;
 use flurm_wire::messages::ReturnCode;
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,8 @@ pub struct Request<'a> {
     pub restrictions: crate::Restrictions,
     /// The scheduler's start estimates for pending jobs.
     pub estimates: &'a StartEstimates,
+    /// The inputs of its command that the message lacks.
+    pub command_inputs: crate::CommandInputs,
 }
 
 /// An authorized request, with the state and the time at which it is decided.
@@ -48,21 +50,6 @@ pub(crate) struct Rpc<'a> {
     pub(crate) caller: Identity,
     pub(crate) cluster: &'a Cluster,
     pub(crate) now: Time,
-}
-
-/// A handler's result. [`crate::decide`] turns it into an [`crate::Action`].
-#[derive(Debug)]
-pub enum Decision {
-    /// Send this reply; the state does not change.
-    Reply(Message),
-    /// Propose the command, then reply with [`crate::committed`].
-    Propose(Box<Command>, ReplyKind),
-    /// Propose the commands in order, then reply with [`crate::committed_many`].
-    ProposeMany(Vec<Box<Command>>, Gather),
-    /// Estimate when the job would start.
-    WillRun(WillRunQuery),
-    /// The request cannot be answered from the replicated state alone.
-    Elsewhere,
 }
 
 /// Method of combining the results of several commands into one reply. Stored: append new variants.
@@ -142,15 +129,6 @@ pub enum ReplyKind {
         /// Whether the node requested the TRES list.
         wants_tres: bool,
     },
-}
-
-/// The job whose start time is to be estimated.
-#[derive(Clone, Debug, PartialEq)]
-pub enum WillRunQuery {
-    /// A pending job.
-    Waiting(JobId),
-    /// A hypothetical job, with defaults applied as on submission.
-    New(Box<JobSpec>),
 }
 
 pub(crate) fn code(return_code: u32) -> Message {

@@ -30,6 +30,7 @@ pub(crate) fn request_from(uid: u32, message: &Message) -> Request<'_> {
         private_data: 0,
         gather_s: 0,
         has_scheduler_log: false,
+        command_inputs: Default::default(),
         restrictions: Default::default(),
         estimates: &NO_ESTIMATES,
     }

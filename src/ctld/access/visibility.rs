@@ -140,7 +140,7 @@ mod tests {
 
     use super::*;
     use crate::test_support::request_from;
-    use crate::{Decision, Request, answer};
+    use crate::{Action, Request, answer};
 
     const SLURM_UID: u32 = 64_030;
     const ALICE: u32 = 1000;
@@ -176,7 +176,7 @@ mod tests {
     fn reply(cluster: &Cluster, uid: u32, private_data: u16, message: &Message) -> Message {
         let request = Request { private_data, ..request_from(uid, message) };
         match answer(&request, cluster, Time::from_secs(2)) {
-            Decision::Reply(reply) => reply,
+            Action::Reply(reply) => reply,
             other => panic!("{other:?}"),
         }
     }

@@ -25,6 +25,7 @@
 //! A retried submission that would now be refused, as after a limit was lowered, gets
 //! [`Action::Replay`] if its first attempt committed: the client must learn of the job.
 
+mod command_inputs;
 #[cfg(test)]
 mod tests;
 
@@ -34,15 +35,14 @@ use flurm_wire::Message;
 use flurm_wire::messages::JobNotify;
 use flurm_wire::records::SbcastBody;
 
+pub use self::command_inputs::CommandInputs;
 use crate::access::identity::Identity;
 use crate::access::job::job_to_notify;
 use crate::dispatch::answer;
-use crate::job::{admission, data_budget, sluid, will_run};
+use crate::job::{admission, data_budget, sluid};
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind, Request};
+use crate::request::{Gather, ReplyKind, Request};
 use crate::requests::size;
-use crate::requests::table::host_action;
-use crate::view::context::ViewContext;
 
 /// The work that the host does for a request. It needs no further permission check.
 #[derive(Debug)]
@@ -76,40 +76,38 @@ pub enum Action {
     SignAddresses(Vec<(NodeName, String, u16)>),
 }
 
-/// Decides a request: runs its handler ([`answer`]), then checks that any new job could ever run.
+/// Decides a request: runs its handler ([`answer`]), checks that any new job could ever run, and
+/// returns any command as it is to be proposed.
 pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     if let Some(refusal) = size::exceeded_limit(request.message, request.key, cluster) {
         return Action::Reply(refusal);
     }
-    match sluid::with_job_id(request.message, cluster) {
+    let action = match sluid::with_job_id(request.message, cluster) {
         Ok(None) => admit(request, cluster, now),
         Ok(Some(message)) => admit(&Request { message: &message, ..request.clone() }, cluster, now),
         Err(refused) => Action::Reply(refused.message()),
-    }
+    };
+    request.command_inputs.finish(action, request.message, cluster)
 }
 
 fn admit(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     if let Some(elsewhere) = crate::federation::reroute(request.message, request.release, cluster) {
         return Action::Reply(elsewhere);
     }
-    let view = ViewContext::new(cluster, now);
-    match data_budget::enforce(answer(request, cluster, now), cluster) {
-        Decision::Reply(reply) => {
+    match data_budget::enforce(answer(request, cluster, now), cluster, None) {
+        Action::Reply(reply) => {
             match admission::accepted_before(request.message, request.key, cluster) {
                 Some((kind, earlier)) => Action::Replay(kind, earlier),
                 None => Action::Reply(reply),
             }
         }
-        Decision::Propose(mut command, mut kind) => {
+        Action::Propose(mut command, mut kind) => {
             match crate::job::feasibility::refuse_infeasible(&mut command, &mut kind, cluster) {
                 Some(refusal) => Action::Reply(refusal),
                 None => Action::Propose(command, kind),
             }
         }
-        Decision::ProposeMany(commands, gather) => Action::ProposeMany(commands, gather),
-        Decision::WillRun(query) => Action::Reply(will_run::forecast(&view, &query)),
-        Decision::Elsewhere => host_action(request, cluster, now)
-            .unwrap_or_else(|refused| Action::Reply(refused.message())),
+        other => other,
     }
 }
 

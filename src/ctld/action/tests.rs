@@ -170,7 +170,7 @@ fn only_owner_and_slurm_user_may_notify() {
 #[test]
 fn sbcast_needs_the_owner_and_a_running_job() {
     let cluster = cluster();
-    let view = ViewContext::new(&cluster, NOW);
+    let view = crate::ViewContext::new(&cluster, NOW);
     for (uid, errno) in
         [(BOB, Errno::UserIdMissing), (0, Errno::UserIdMissing), (ALICE, Errno::JobPending)]
     {

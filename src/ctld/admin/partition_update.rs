@@ -9,10 +9,11 @@ use flurm_model::{
 use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
 
+use crate::action::Action;
 use crate::job::submit::{limit, memory, nodes, text};
 use crate::node::selection;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind, Rpc};
+use crate::request::{Gather, ReplyKind, Rpc};
 
 /// Pairs of (set, clear) bits in an update's flags (slurm.h, `PART_FLAG_*`).
 const FLAG_DEFAULT: (u32, u32) = (1, 1 << 8);
@@ -30,7 +31,7 @@ pub(crate) fn answer(
     rpc: Rpc<'_>,
     change: &UpdatePartition,
     create: bool,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let name = change.name.clone().filter(|name| !name.is_empty());
     let name = PartitionName::from(name.ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?);
@@ -56,24 +57,21 @@ pub(crate) fn answer(
     let command =
         Box::new(Operation::UpdatePartition { by, create, partition: Box::new(conf) }.at(now));
     if overrides.is_empty() {
-        return Ok(Decision::Propose(command, ReplyKind::Code));
+        return Ok(Action::Propose(command, ReplyKind::Code));
     }
     let overrides = overrides.into_iter().map(|act| Box::new(Operation::OfCluster { act }.at(now)));
-    Ok(Decision::ProposeMany(
-        [command].into_iter().chain(overrides).collect(),
-        Gather::FirstRefusal,
-    ))
+    Ok(Action::ProposeMany([command].into_iter().chain(overrides).collect(), Gather::FirstRefusal))
 }
 
 /// Handles `scontrol delete partition`.
-pub(crate) fn delete(rpc: Rpc<'_>, delete: &DeletePartition) -> Result<Decision, Refused> {
+pub(crate) fn delete(rpc: Rpc<'_>, delete: &DeletePartition) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let name = delete.name.as_deref().unwrap_or("");
     let partition = PartitionName::from(name);
     cluster.partition(&partition).ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?;
     let by = caller.actor(cluster.settings());
     let command = Operation::DeletePartition { by, partition }.at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// The highest `PreemptMode` value that a partition can set (slurm.h).

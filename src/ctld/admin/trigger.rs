@@ -7,9 +7,10 @@ use flurm_model::{
 use flurm_wire::messages::{Trigger as Sent, Triggers};
 use flurm_wire::{Message, NO_VAL};
 
+use crate::action::Action;
 use crate::job::submit::nodes;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 use crate::view::context::ViewContext;
 
 /// The trigger stays after it has fired (slurm.h, `TRIGGER_FLAG_PERM`).
@@ -57,7 +58,7 @@ pub fn program_of(message: &Message) -> Option<&str> {
 
 /// Handles `strigger --set`. Other users than SlurmUser need `allow_user_triggers`, and SlurmUser
 /// must be root so that the controller can switch to them.
-pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
+pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     let slurm_uid = settings.slurm_uid;
@@ -87,7 +88,7 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
         program: sent.program.clone().unwrap_or_default(),
     };
     let act = Box::new(TriggerAct::Set(trigger));
-    Ok(Decision::Propose(Box::new(Operation::OfTriggers { act }.at(now)), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(Operation::OfTriggers { act }.at(now)), ReplyKind::Code))
 }
 
 fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
@@ -128,7 +129,7 @@ fn job_of(sent: &Sent, cluster: &Cluster) -> Result<JobId, Refused> {
 }
 
 /// Clears the triggers that a request describes.
-pub(crate) fn clear(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
+pub(crate) fn clear(rpc: Rpc<'_>, msg: &Triggers) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let [sent] = &msg.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
     let job = if sent.res_type == OF_JOB { Some(job_of(sent, cluster)?) } else { None };
@@ -139,7 +140,7 @@ pub(crate) fn clear(rpc: Rpc<'_>, msg: &Triggers) -> Result<Decision, Refused> {
     }
     let by = caller.actor(cluster.settings());
     let act = Box::new(TriggerAct::Clear { by, id, job, uid });
-    Ok(Decision::Propose(Box::new(Operation::OfTriggers { act }.at(now)), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(Operation::OfTriggers { act }.at(now)), ReplyKind::Code))
 }
 
 /// Lists all triggers; strigger does the filtering.

@@ -7,5 +7,6 @@ mod submission;
 pub(crate) mod view;
 
 pub use membership::{drained_update, membership_of, membership_query};
-pub use routing::{is_in_transit, reroute, with_clusters};
+pub(crate) use routing::with_clusters;
+pub use routing::{is_in_transit, reroute};
 pub use submission::submission;

@@ -2,19 +2,18 @@
 
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{JobId, Time};
-use flurm_model::{
-    Cluster, Command, Errno, FederationAct, Operation, Stage, member_bit, origin_of,
-};
+use flurm_model::{Cluster, Errno, FederationAct, Operation, Stage, member_bit, origin_of};
 use flurm_wire::dbd::Reroute;
 use flurm_wire::messages::{JobStepKill, kill_flags};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Message, StepId};
 
 use super::view::cluster_record;
+use crate::action::Action;
 use crate::job::target::Target;
 use crate::job::update::target_of;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind};
+use crate::request::ReplyKind;
 use crate::requests::table::federated;
 
 /// The kinds of request that are routed differently.
@@ -109,14 +108,14 @@ pub fn reroute(message: &Message, release: u16, cluster: &Cluster) -> Option<Mes
 }
 
 /// Handles `scancel --sibling`, for a job that the caller may modify.
-pub(crate) fn remove_sibling(kill: &JobStepKill, job: JobId, now: Time) -> Option<Decision> {
+pub(crate) fn remove_sibling(kill: &JobStepKill, job: JobId, now: Time) -> Option<Action> {
     let cluster = kill.sibling.clone().filter(|name| !name.is_empty())?;
     let act = Box::new(FederationAct::RemoveSibling { job, cluster });
-    Some(Decision::Propose(Box::new(Operation::OfFederation { act }.at(now)), ReplyKind::Code))
+    Some(Action::Propose(Box::new(Operation::OfFederation { act }.at(now)), ReplyKind::Code))
 }
 
 /// Adds the `--clusters` of a submission or update to the command that it has led to.
-pub fn with_clusters(message: &Message, command: &mut Command, cluster: &Cluster) {
+pub(crate) fn with_clusters(message: &Message, operation: &mut Operation, cluster: &Cluster) {
     let (Message::RequestSubmitBatchJob(desc)
     | Message::RequestResourceAllocation(desc)
     | Message::RequestUpdateJob(desc)) = message
@@ -124,6 +123,6 @@ pub fn with_clusters(message: &Message, command: &mut Command, cluster: &Cluster
         return;
     };
     if let Some(clusters) = desc.clusters.as_deref().filter(|_| cluster.federation().is_some()) {
-        command.operation.set_clusters(clusters.to_owned());
+        operation.set_clusters(clusters.to_owned());
     }
 }

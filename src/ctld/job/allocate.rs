@@ -10,11 +10,12 @@ use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
 
 use crate::access::job::{job_to_report, visible_job};
 use crate::access::visibility::Visibility;
+use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::remote;
 use crate::job::submit::{allocation_job, text};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request, Rpc};
+use crate::request::{ReplyKind, Request, Rpc};
 use crate::view::context::{ViewContext, memory, ordered_hosts, unix};
 use crate::view::job_shape::ANY;
 
@@ -26,7 +27,7 @@ const READY_JOB: u32 = 2;
 const READY_PROLOG: u32 = 4;
 
 /// Validates an allocation request and proposes the job.
-pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let mut spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
@@ -37,7 +38,7 @@ pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused
     let client = Box::new(client_of(request, desc));
     let command =
         Operation::Allocate { key: request.key, by, spec, client, clusters: None }.at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Allocated { immediate }))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Allocated { immediate }))
 }
 
 /// Returns the host and ports on which the client listens.
@@ -95,7 +96,7 @@ pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refuse
 }
 
 /// Releases an allocation.
-pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Decision, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let job = job_to_report(caller, cluster, end.job.0.job_id)?;
     let is_cancellable = job.base != JobBase::Pending && job.preempt_grace.is_none();
@@ -108,7 +109,7 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Deci
         NO_VAL => Operation::AllocationOver { job, by, status: 0 }.at(now),
         status => Operation::AllocationOver { job, by, status }.at(now),
     };
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Code))
 }
 
 impl ViewContext<'_> {

@@ -7,9 +7,10 @@ use flurm_wire::messages::StepsDrainedSubscribe;
 use flurm_wire::records::{Credential, LaunchParams, LaunchTasks, NodeTasks, StepCreate};
 use flurm_wire::{NO_VAL, NO_VAL16, Reader, Release, StepId, Wire, Writer};
 
+use crate::action::Action;
 use crate::job::het::compressed;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc, code};
+use crate::request::{ReplyKind, Rpc, code};
 use crate::view::context::{ViewContext, ordered_hosts};
 
 /// The release in whose format a [`StepLaunch`] is stored.
@@ -59,19 +60,19 @@ fn mpi_plugin_id(params: &LaunchParams) -> Option<u32> {
 }
 
 /// Handles the request of swait, which the job's node has authorized and relayed.
-pub(crate) fn subscribe(rpc: Rpc<'_>, msg: &StepsDrainedSubscribe) -> Result<Decision, Refused> {
+pub(crate) fn subscribe(rpc: Rpc<'_>, msg: &StepsDrainedSubscribe) -> Result<Action, Refused> {
     let Rpc { cluster, now, .. } = rpc;
     let job = cluster.job(flurm_base::JobId(msg.step_id.job_id)).ok_or(Errno::InvalidJobId)?.id;
     let host = msg.host.clone().filter(|host| !host.is_empty() && msg.port != 0);
     let client = (host.ok_or(Errno::InvalidNodeName)?, msg.port);
     Ok(if cluster.are_steps_drained(job) {
-        Decision::Reply(code(flurm_wire::Errno::ESLURM_STEPS_DRAINED.0))
+        Action::Reply(code(flurm_wire::Errno::ESLURM_STEPS_DRAINED.0))
     } else if cluster.has_room_for_subscriber(job) {
         let command =
             Operation::OfAsyncSteps { change: AsyncChange::Subscribe(job, client) }.at(now);
-        Decision::Propose(Box::new(command), ReplyKind::Code)
+        Action::Propose(Box::new(command), ReplyKind::Code)
     } else {
-        Decision::Reply(code(EAGAIN))
+        Action::Reply(code(EAGAIN))
     })
 }
 

@@ -7,12 +7,13 @@ use flurm_wire::{Errno, Message};
 
 use crate::access::identity::Identity;
 use crate::access::job::owned_job;
+use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::submit::batch_job;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 
-pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
@@ -20,15 +21,15 @@ pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> 
     admit(request, desc, &mut spec, cluster)?;
     let by = caller.actor(settings);
     let command = Operation::submit(request.key, by, spec).at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Submitted))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Submitted))
 }
 
-pub(crate) fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Decision, Refused> {
+pub(crate) fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Action, Refused> {
     let job = owned_job(caller, cluster, id)?;
     let script = cluster.script_of(&job.spec).ok_or_else(|| {
         let text = format!("job {id} has no batch script");
         Refused::because(Errno::ESLURM_JOB_SCRIPT_MISSING.0, text)
     })?;
     let script = Some(script.into_owned());
-    Ok(Decision::Reply(Message::ResponseBatchScript(BatchScript { script })))
+    Ok(Action::Reply(Message::ResponseBatchScript(BatchScript { script })))
 }

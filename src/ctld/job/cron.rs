@@ -5,10 +5,11 @@ use flurm_wire::messages::{CrontabRequest, CrontabResponse, CrontabUpdate, Cront
 use flurm_wire::records::{CronEntry, JobDesc};
 use flurm_wire::{Bits, Errno as WireErrno, Message};
 
+use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::submit::batch_job;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 
 // Flags for the fields that are `*` (cron.h, `CRON_WILD_*`).
 const WILD_MINUTE: u32 = 1 << 1;
@@ -23,7 +24,7 @@ fn check_enabled(cluster: &Cluster) -> Result<(), Refused> {
 }
 
 /// Answers `scrontab -l`.
-pub(crate) fn shown(rpc: Rpc<'_>, msg: &CrontabRequest) -> Result<Decision, Refused> {
+pub(crate) fn shown(rpc: Rpc<'_>, msg: &CrontabRequest) -> Result<Action, Refused> {
     let Rpc { caller, cluster, .. } = rpc;
     check_enabled(cluster)?;
     if caller.uid != msg.uid && !caller.is_operator(cluster.settings()) {
@@ -31,20 +32,20 @@ pub(crate) fn shown(rpc: Rpc<'_>, msg: &CrontabRequest) -> Result<Decision, Refu
     }
     let crontab = cluster.crontab(msg.uid).ok_or_else(|| Refused::from(Errno::JobScriptMissing))?;
     let disabled = crontab.disabled.iter().map(|lines| numbers(*lines)).collect::<Vec<_>>();
-    Ok(Decision::Reply(Message::ResponseCrontab(CrontabResponse {
+    Ok(Action::Reply(Message::ResponseCrontab(CrontabResponse {
         crontab: Some(crontab.text.clone()),
         disabled_lines: (!disabled.is_empty()).then(|| disabled.join(",")),
     })))
 }
 
 /// Replaces or removes a crontab.
-pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Decision, Refused> {
+pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     check_enabled(cluster)?;
     let settings = cluster.settings();
     let own = caller.uid == msg.uid && caller.gid == msg.gid;
     if !own && !caller.is_slurm_user(settings) {
-        return Ok(Decision::Reply(refused((0, 0), &Errno::UserIdMissing.into())));
+        return Ok(Action::Reply(refused((0, 0), &Errno::UserIdMissing.into())));
     }
     let mut specs = Vec::with_capacity(msg.jobs.len());
     for desc in &msg.jobs {
@@ -52,13 +53,13 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Decision, Refused
             Ok(spec) => specs.push(spec),
             Err(why) => {
                 let lines = desc.crontab_entry.as_ref().map(|at| (at.line_start, at.line_end));
-                return Ok(Decision::Reply(refused(lines.unwrap_or_default(), &why)));
+                return Ok(Action::Reply(refused(lines.unwrap_or_default(), &why)));
             }
         }
     }
     let (by, uid, text) = (caller.actor(settings), msg.uid, msg.crontab.clone());
     let command = Operation::SetCrontab { by, uid, text, specs }.at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Crontab))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Crontab))
 }
 
 /// Builds and validates the job of one crontab entry.

@@ -10,7 +10,6 @@ use flurm_wire::Message;
 use crate::Action;
 use crate::job::cron;
 use crate::refused::Refused;
-use crate::request::Decision;
 
 const MB: u64 = 1 << 20;
 /// Default of `MaxJobDataMB`, in bytes.
@@ -18,32 +17,15 @@ const CLUSTER_DEFAULT: u64 = 4096 * MB;
 /// Default of `MaxUserJobDataMB`, in bytes.
 const USER_DEFAULT: u64 = 2048 * MB;
 
-/// Replaces a proposal that would exceed a limit with its refusal.
-pub(crate) fn enforce(decision: Decision, cluster: &Cluster) -> Decision {
-    let commands = match &decision {
-        Decision::Propose(command, _) => std::slice::from_ref(command),
-        Decision::ProposeMany(commands, _) => commands.as_slice(),
-        Decision::Reply(_) | Decision::WillRun(_) | Decision::Elsewhere => return decision,
-    };
-    Budget { cluster, disk_space: None, earlier: 0 }
-        .refusal(commands)
-        .map_or(decision, Decision::Reply)
-}
-
-/// Replaces a proposal with its refusal if the job data would exceed `space` bytes, or that of one user
-/// half as many.
-pub fn within_disk_space(action: Action, cluster: &Cluster, space: Option<u64>) -> Action {
+/// Replaces a proposal with its refusal if the job data would exceed a configured limit. With
+/// `disk_space`, the limits are that many bytes instead, and half as many for one user.
+pub(crate) fn enforce(action: Action, cluster: &Cluster, disk_space: Option<u64>) -> Action {
     let commands = match &action {
-        _ if space.is_none() || flurm_base::planted::is("ctld_ignores_disk_space") => {
-            return action;
-        }
         Action::Propose(command, _) => std::slice::from_ref(command),
         Action::ProposeMany(commands, _) => commands.as_slice(),
         _ => return action,
     };
-    Budget { cluster, disk_space: space, earlier: 0 }
-        .refusal(commands)
-        .map_or(action, Action::Reply)
+    Budget { cluster, disk_space, earlier: 0 }.refusal(commands).map_or(action, Action::Reply)
 }
 
 struct Budget<'a> {
@@ -164,13 +146,13 @@ mod tests {
 
     /// Applies the command, or returns the text of its refusal.
     fn request(cluster: &mut Cluster, command: Command) -> Result<(), String> {
-        match enforce(Decision::Propose(Box::new(command), ReplyKind::Code), cluster) {
-            Decision::Propose(command, _) => {
+        match enforce(Action::Propose(Box::new(command), ReplyKind::Code), cluster, None) {
+            Action::Propose(command, _) => {
                 cluster.apply(&command);
                 Ok(())
             }
-            Decision::Reply(Message::ResponseSlurmRcMsg(reply)) => Err(reply.err_msg.unwrap()),
-            Decision::Reply(Message::ResponseUpdateCrontab(reply)) => Err(reply.err_msg.unwrap()),
+            Action::Reply(Message::ResponseSlurmRcMsg(reply)) => Err(reply.err_msg.unwrap()),
+            Action::Reply(Message::ResponseUpdateCrontab(reply)) => Err(reply.err_msg.unwrap()),
             other => panic!("{other:?}"),
         }
     }
@@ -202,9 +184,9 @@ mod tests {
         }
         let many = |count| {
             let commands = vec![Box::new(comment(150 << 10)); count];
-            enforce(Decision::ProposeMany(commands, Gather::FirstRefusal), &cluster)
+            enforce(Action::ProposeMany(commands, Gather::FirstRefusal), &cluster, None)
         };
-        assert!(matches!((many(1), many(2)), (Decision::ProposeMany(..), Decision::Reply(_))));
+        assert!(matches!((many(1), many(2)), (Action::ProposeMany(..), Action::Reply(_))));
     }
 
     #[test]

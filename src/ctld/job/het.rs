@@ -8,11 +8,12 @@ use flurm_wire::{Errno as WireErrno, Message, StepId};
 
 use crate::access::job::visible_job;
 use crate::access::visibility::Visibility;
+use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 use crate::view::context::{ViewContext, ordered_hosts};
 
 /// `SLURM_ERROR`, which Slurm returns for an empty component list.
@@ -23,7 +24,7 @@ pub(crate) fn submit(
     rpc: Rpc<'_>,
     list: &JobDescList,
     interactive: bool,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     let Rpc { request, cluster, now, .. } = rpc;
     let Some(first) = list.components.first() else { return Err(Refused::plain(NO_COMPONENTS)) };
     let mut specs = Vec::with_capacity(list.components.len());
@@ -70,7 +71,7 @@ pub(crate) fn submit(
     let by = request.identity.actor(cluster.settings());
     let command =
         Operation::SubmitHet { key: request.key, by, specs, client, submit_key: None }.at(now);
-    Ok(Decision::Propose(Box::new(command), kind))
+    Ok(Action::Propose(Box::new(command), kind))
 }
 
 fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {

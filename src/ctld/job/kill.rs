@@ -12,15 +12,16 @@ use flurm_wire::messages::{
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
 
 use crate::access::job::{modifiable_job, modifiable_target};
+use crate::action::Action;
 use crate::job::kill_filter::{KillFilter, NamedTasks};
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind, Rpc, code};
+use crate::request::{Gather, ReplyKind, Rpc, code};
 
 /// Longest `--admin-comment`. Each signalled job gets a copy.
 const ADMIN_COMMENT_BYTES_MAX: usize = 1_024;
 
-pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, Refused> {
+pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let named = kill.sjob_id.as_deref().filter(|text| !text.is_empty());
     let target = match named {
@@ -34,11 +35,11 @@ pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, Ref
     check_signal(kill.signal)?;
     let act = TaskAct::Kill { signal: kill.signal, flags: kill.flags };
     let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
-    Ok(Decision::Propose(Box::new(command), kind))
+    Ok(Action::Propose(Box::new(command), kind))
 }
 
 /// Cancels or signals a step.
-pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, Refused> {
+pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Action, Refused> {
     let Rpc { caller, cluster, .. } = rpc;
     let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
     let mut commands = match crate::job::steps::signal(rpc, job, kill)? {
@@ -55,10 +56,10 @@ pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Decision, 
     };
     if commands.len() > 1 {
         let commands = commands.into_iter().map(Box::new).collect();
-        return Ok(Decision::ProposeMany(commands, Gather::FirstRefusal));
+        return Ok(Action::ProposeMany(commands, Gather::FirstRefusal));
     }
     let command = commands.pop().expect("a step is signalled by one command at least");
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// SIGKILL for a step of a hetjob's leader reaches that step in the other components (`kill_job_step`).
@@ -94,7 +95,7 @@ fn check_signal(signal: u16) -> Result<(), Refused> {
 }
 
 /// `scancel --ctld`: signals every job that matches the filters and that the caller may modify.
-pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Decision, Refused> {
+pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     check_signal(kill.signal)?;
     let settings = cluster.settings();
@@ -157,11 +158,11 @@ pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Decision, Refus
         }
         _ => command,
     }));
-    Ok(Decision::ProposeMany(all, gather(kill, ids, refused)))
+    Ok(Action::ProposeMany(all, gather(kill, ids, refused)))
 }
 
 /// The updates for `--admin-comment`. They precede `kills`, because a finished job accepts none.
-#[expect(clippy::vec_box, reason = "the type of `Decision::ProposeMany`")]
+#[expect(clippy::vec_box, reason = "the type of `Action::ProposeMany`")]
 fn comment_updates(kill: &KillJobs, kills: &[Box<Command>]) -> Result<Vec<Box<Command>>, Refused> {
     let Some(text) = &kill.admin_comment else { return Ok(Vec::new()) };
     if text.len() > ADMIN_COMMENT_BYTES_MAX {

@@ -5,21 +5,22 @@ use flurm_model::{RequeueFlags, TaskAct};
 use flurm_wire::messages::Requeue;
 
 use crate::access::job::modifiable_target;
+use crate::action::Action;
 use crate::job::target::Target;
 use crate::refused::Refused;
-use crate::request::{Decision, Rpc};
+use crate::request::Rpc;
 
 /// The bit that scontrol sends for `Incomplete`.
 const JOB_INCOMPLETE: u32 = job_state::RUNNING;
 
-pub(crate) fn answer(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Decision, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Action, Refused> {
     let Rpc { request, cluster, .. } = rpc;
     requeue_job(rpc, requeue).or_else(|refused| {
-        Ok(Decision::Reply(crate::refusal_reply(request.message, &refused, cluster)))
+        Ok(Action::Reply(crate::refusal_reply(request.message, &refused, cluster)))
     })
 }
 
-fn requeue_job(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Decision, Refused> {
+fn requeue_job(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
     if crate::slurmd::is_launch_failure(requeue) {
@@ -37,5 +38,5 @@ fn requeue_job(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Decision, Refused> {
     };
     let act = TaskAct::Requeue(flags);
     let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
-    Ok(Decision::Propose(Box::new(command), kind))
+    Ok(Action::Propose(Box::new(command), kind))
 }

@@ -11,10 +11,11 @@ use flurm_wire::{INFINITE, Message, NO_VAL, StepId, UnixTime};
 
 use crate::access::job::{job_to_report, modifiable_job, visible_job};
 use crate::access::visibility::Visibility;
+use crate::action::Action;
 use crate::job::submit::{limit, number};
 use crate::listing::select::{Records, job_of_steps};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
 /// slurm.h, `SLURM_DIST_UNKNOWN`.
@@ -24,13 +25,13 @@ const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
 
 /// Handles step completion on a range of nodes, reported by a node or by an srun whose launch
 /// failed.
-pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Decision, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let step = end.step_id;
     let job = job_to_report(caller, cluster, step.job_id)?;
     if job.end.is_some() && end.step_rc == flurm_wire::Errno::ESLURMD_CREDENTIAL_REVOKED.0 {
         // The job's end has overtaken the launch. The step has no status, and ends with the cleanup.
-        return Ok(Decision::Reply(crate::request::code(0)));
+        return Ok(Action::Reply(crate::request::code(0)));
     }
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
     let command = Operation::StepPartEnded {
@@ -43,11 +44,11 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Decision, Ref
     }
     .at(now);
     let command = crate::accounting::usage::with_usage(command, end.jobacct.as_ref(), cluster);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Report))
 }
 
 /// `scontrol update StepId=`.
-pub(crate) fn update(rpc: Rpc<'_>, change: &UpdateStep) -> Result<Decision, Refused> {
+pub(crate) fn update(rpc: Rpc<'_>, change: &UpdateStep) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let job = modifiable_job(caller, cluster, change.step_id.job_id, Errno::UserIdMissing)?.id;
     let time_limit = limit(change.time_limit).filter(|limit| *limit != Limit::Max(0));
@@ -59,20 +60,20 @@ pub(crate) fn update(rpc: Rpc<'_>, change: &UpdateStep) -> Result<Decision, Refu
     };
     let step = number(change.step_id.step_id);
     let command = Operation::UpdateStep { job, step, time_limit }.at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Code))
 }
 
 pub(crate) fn layout(
     visibility: Visibility<'_>,
     step: StepId,
     view: &ViewContext<'_>,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     let job = visible_job(visibility, view.cluster, step.job_id)?;
     let mut steps = view.cluster.steps_of(job.id).into_iter().flat_map(|all| all.running.values());
     let found = steps.find(|found| step.means(found.number));
     let found = found.ok_or_else(|| Refused::from(Errno::InvalidJobId))?;
     let layout = Some(view.layout(found));
-    Ok(Decision::Reply(Message::ResponseStepLayout(StepLayoutAnswer { layout })))
+    Ok(Action::Reply(Message::ResponseStepLayout(StepLayoutAnswer { layout })))
 }
 
 /// Builds the commands that signal each component of a step; `None` if the target is the whole job
@@ -110,11 +111,11 @@ pub(crate) fn listing(
     wanted: StepId,
     view: &ViewContext<'_>,
     visibility: Visibility<'_>,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     let steps = listed(wanted, view, visibility)?.collect();
     let last_update = UnixTime(view.now.secs());
     let listed = StepInfoMsg { last_update, steps, ..Default::default() };
-    Ok(Decision::Reply(Message::ResponseJobStepInfo(listed)))
+    Ok(Action::Reply(Message::ResponseJobStepInfo(listed)))
 }
 
 /// Returns the records of the requested steps. An array's ID

@@ -9,9 +9,10 @@ use flurm_wire::messages::{Suspend, SuspendProcesses};
 use flurm_wire::{JobRef, NO_VAL16, Release, StepId};
 
 use crate::access::job::coordinates_all;
+use crate::action::Action;
 use crate::job::target::Target;
 use crate::refused::Refused;
-use crate::request::{Decision, Rpc};
+use crate::request::Rpc;
 
 /// Operation code to suspend (slurm.h, `suspend_opts`).
 const SUSPEND_JOB: u16 = 0;
@@ -19,7 +20,7 @@ const SUSPEND_JOB: u16 = 0;
 const RESUME_JOB: u16 = 1;
 
 /// Handles a suspend or resume request, which is not for the job's owner (scontrol(1)).
-pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Decision, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Action, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let named = msg.job_id_str.as_deref().filter(|text| !text.is_empty());
@@ -38,7 +39,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Decision, Refused> {
         _ => return Err(Errno::NotSupported.into()),
     };
     let (command, kind) = found.command(now, caller.actor(settings), TaskAct::Suspend { resume });
-    Ok(Decision::Propose(Box::new(command), kind))
+    Ok(Action::Propose(Box::new(command), kind))
 }
 
 /// slurmctld 26.05 does not answer for an unknown job. Its clients get the same error, and the cause.

@@ -4,15 +4,16 @@ use flurm_base::JobId;
 use flurm_model::{Cluster, Errno, JobBase, Operation};
 use flurm_wire::messages::TopJob;
 
+use crate::action::Action;
 use crate::job::target::{Found, Target};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 
 /// Maximum number of jobs per request.
 const JOBS_MAX: usize = 1_000;
 
 /// Handles the request: for operators, or for all users with `enable_user_top` (`job_set_top`).
-pub(crate) fn answer(rpc: Rpc<'_>, msg: &TopJob) -> Result<Decision, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, msg: &TopJob) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     if !caller.is_operator(settings) && !settings.user_top {
@@ -33,7 +34,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, msg: &TopJob) -> Result<Decision, Refused> {
         return Err(Errno::InvalidJobId.into());
     }
     let command = Operation::Top { by: caller.actor(settings), jobs }.at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// Returns the record to move. For an array, that of the named task, or else of the pending tasks.

@@ -11,6 +11,7 @@ use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release, Text};
 
 use crate::access::identity::{Identity, Level};
 use crate::access::job::modifiable_target;
+use crate::action::Action;
 use crate::job::submit::{
     NICE_OFFSET, count, flag, limit, memory, nodes, number, owner_uid, sharing, time,
 };
@@ -18,7 +19,7 @@ use crate::job::target::{Found, Target};
 use crate::job::task_errors::{self, update_error};
 use crate::job::{constraint, update_admission};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 
 /// `ResetAccrueTime` among the `bitflags` (slurm.h).
 const RESET_ACCRUE_TIME: u64 = 1 << 21;
@@ -26,7 +27,7 @@ const RESET_ACCRUE_TIME: u64 = 1 << 21;
 const ALLOC_SID_USER_HOLD: u32 = 2;
 
 /// Handles a job update.
-pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
     let rpc = Rpc { caller: acting_user(desc, rpc.caller), ..rpc };
     let Rpc { caller, cluster, now, .. } = rpc;
     let (found, job) = updatable_target(caller, desc, cluster)?;
@@ -50,10 +51,10 @@ pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> 
         if reprioritized.is_some() || splits_despite(&refused, &found, cluster) {
             let nothing = TaskAct::Update(Box::default());
             let (command, _) = found.command(now, caller.actor(cluster.settings()), nothing);
-            return Ok(Decision::Propose(Box::new(command), ReplyKind::Warning(refused.errno)));
+            return Ok(Action::Propose(Box::new(command), ReplyKind::Warning(refused.errno)));
         }
         let error = |job: &Job| update_error(rpc, desc, job, &refused);
-        Ok(Decision::Reply(task_errors::reply(&found, job, cluster, error)))
+        Ok(Action::Reply(task_errors::reply(&found, job, cluster, error)))
     })
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn updatable_target<'a>(
     })
 }
 
-fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Decision, Refused> {
+fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Action, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let clears = desc.burst_buffer.as_deref().is_some_and(str::is_empty);
@@ -99,7 +100,7 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
         // Abandon data that could not be staged out, like `scancel --hurry`.
         let (by, flags) = (caller.actor(settings), kill_flags::HURRY);
         let command = Operation::Kill { job: job.id, by, signal: SIGKILL, flags }.at(now);
-        return Ok(Decision::Propose(Box::new(command), ReplyKind::Code));
+        return Ok(Action::Propose(Box::new(command), ReplyKind::Code));
     }
     if desc.clusters.is_some() && cluster.federated(job.id).is_none() {
         return Err(Errno::JobNotFederated.into());
@@ -141,7 +142,7 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Deci
     }
     let warning = update_admission::warning(rpc, &found, &changes);
     let (command, kind) = found.command(now, by, TaskAct::Update(changes));
-    Ok(Decision::Propose(Box::new(command), warning.map_or(kind, ReplyKind::Warning)))
+    Ok(Action::Propose(Box::new(command), warning.map_or(kind, ReplyKind::Warning)))
 }
 
 fn add_node_counts(desc: &JobDesc, changes: &mut JobChanges) -> Result<(), Refused> {

@@ -1,29 +1,30 @@
 //! `--test-only`: estimates when a job would start.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Errno, JobBase, JobSpec, PartitionName, Placement};
+use flurm_model::{Cluster, Errno, JobBase, JobSpec, PartitionName, Placement};
 use flurm_sched::{Forecast, ForecastTarget};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
 
 use crate::access::job::visible_job;
 use crate::access::visibility::Visibility;
+use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::feasibility::infeasible;
 use crate::job::submit::{allocation_job, batch_job};
 use crate::refused::Refused;
-use crate::request::{Decision, Rpc, WillRunQuery};
+use crate::request::Rpc;
 use crate::view::context::ViewContext;
 
-/// Validates the request and returns the query for [`forecast`].
-pub(crate) fn decide(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> {
+/// Validates the request, and replies with the job's expected start time and nodes.
+pub(crate) fn decide(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
     let Rpc { request, cluster, now, .. } = rpc;
     if let Some(number) = desc.job_number() {
         let job = visible_job(Visibility::of(request, cluster), cluster, number)?;
         if job.base != JobBase::Pending {
             return Err(Errno::Disabled.into());
         }
-        return Ok(Decision::WillRun(WillRunQuery::Waiting(job.id)));
+        return Ok(Action::Reply(forecast(cluster, now, ForecastTarget::Waiting(job.id))));
     }
     let submitter = submitter_of(request, desc, cluster);
     let has_script = desc.script.as_ref().is_some_and(|script| !script.is_empty());
@@ -33,7 +34,11 @@ pub(crate) fn decide(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Decision, Refused> 
     };
     admit(request, desc, &mut spec, cluster)?;
     let spec = cluster.would_accept(now, &spec)?;
-    Ok(Decision::WillRun(WillRunQuery::New(Box::new(spec))))
+    if let Some(refusal) = infeasible(cluster, &spec, now) {
+        // srun prints an explanation as an error, where scripts expect only the verdict.
+        return Err(if spec.batch.is_some() { refusal.into() } else { refusal.errno.into() });
+    }
+    Ok(Action::Reply(forecast(cluster, now, ForecastTarget::New(&spec, &spec.partitions))))
 }
 
 impl ViewContext<'_> {
@@ -60,22 +65,9 @@ impl ViewContext<'_> {
     }
 }
 
-/// Builds the reply with the job's expected start time and nodes.
-pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message {
-    let (cluster, now) = (view.cluster, view.now);
-    let (job, requested) = match query {
-        WillRunQuery::Waiting(job) => (Some(*job), ForecastTarget::Waiting(*job)),
-        WillRunQuery::New(spec) => {
-            if let Some(refusal) = infeasible(cluster, spec, now) {
-                // srun prints an explanation as an error, where scripts expect only the verdict.
-                return match spec.batch {
-                    Some(_) => Refused::from(refusal).message(),
-                    None => Refused::from(refusal.errno).message(),
-                };
-            }
-            (None, ForecastTarget::New(spec, &spec.partitions))
-        }
-    };
+fn forecast(cluster: &Cluster, now: Time, requested: ForecastTarget<'_>) -> Message {
+    let view = ViewContext::new(cluster, now);
+    let job = if let ForecastTarget::Waiting(job) = requested { Some(job) } else { None };
     let estimate =
         |requested: ForecastTarget<'_>| flurm_sched::forecast_preempting(cluster, now, requested);
     let as_new = |spec: &JobSpec| estimate(ForecastTarget::New(spec, &spec.partitions));
@@ -100,7 +92,9 @@ pub(crate) fn forecast(view: &ViewContext<'_>, query: &WillRunQuery) -> Message 
             reply.preemptee_job_id = Some(preemptees.iter().map(|id| id.0).collect());
         }
         // Slurm names no more nodes than `MaxNodes`, even for a job that needs more.
-        if let (WillRunQuery::New(spec), Some(own)) = (query, cluster.partition(&partition)) {
+        if let (ForecastTarget::New(spec, _), Some(own)) =
+            (requested, cluster.partition(&partition))
+        {
             let most = cluster.exemptions(spec).nodes_max(&own.conf).or(u32::MAX).max(1);
             let named = placements.iter().take(most as usize).map(|part| &part.node);
             reply.node_list = Some(view.host_list(named));

@@ -8,7 +8,6 @@
 
 pub(crate) mod job_environment;
 pub(crate) mod option_env;
-pub(crate) mod pack_nodes;
 pub(crate) mod prepare;
 
 use flurm_base::{Span, Time};

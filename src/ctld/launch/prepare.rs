@@ -8,8 +8,9 @@ use flurm_wire::launch_fields::{CLIENT_ENTRY, TERM_ENTRY, mixed_aliases};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
+use crate::action::Action;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 use crate::view::context::{ViewContext, ordered_hosts, unix};
 
 /// A prolog launch message whose credential is not signed yet.
@@ -93,7 +94,7 @@ impl ViewContext<'_> {
 }
 
 /// Handles a node's prolog completion report.
-pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Decision, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Action, Refused> {
     let Rpc { cluster, now, .. } = rpc;
     let step = end.job.0;
     let job = cluster.job(JobId(step.job_id));
@@ -102,7 +103,7 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Decision, R
     let node = NodeName::from(end.node_name.as_deref().unwrap_or(""));
     let errno = end.prolog_rc;
     let command = Operation::NodePrepared { job: job.id, attempt, node, errno }.at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Report))
 }
 
 /// Refuses `--x11` for batch jobs, or without `PrologFlags=X11`.

@@ -6,7 +6,7 @@ use flurm_wire::messages::{JobInfoRequest, JobUserInfoRequest};
 
 use super::*;
 use crate::test_support::{new_cluster, request_from};
-use crate::{Decision, Expected, StartEstimates};
+use crate::{Action, Expected, StartEstimates};
 
 const JOBS: u32 = 300;
 const START: Time = Time::from_secs(1_000);
@@ -48,7 +48,7 @@ impl Site {
         };
         let before = self.cache.encoded();
         let listing = build(&request, &self.cluster, self.now, None, Some(&mut self.cache));
-        let Decision::Reply(expected) = crate::answer(&request, &self.cluster, self.now) else {
+        let Action::Reply(expected) = crate::answer(&request, &self.cluster, self.now) else {
             panic!("a listing is a reply");
         };
         assert!(listing.unwrap().to_bytes() == expected.to_bytes(Release::OLDEST));

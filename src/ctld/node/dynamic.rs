@@ -9,11 +9,12 @@ use flurm_model::{
 use flurm_wire::Errno as WireErrno;
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
+use crate::action::Action;
 use crate::node::control;
 use crate::node::power::seconds;
 use crate::node::selection::select;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind};
+use crate::request::{Gather, ReplyKind};
 
 /// Registration type of `slurmd -Z` (slurm_protocol_defs.h, `DYN_NODE_NORM`).
 const DYNAMIC_NORM: u8 = 2;
@@ -51,7 +52,7 @@ fn creation(nodes: Vec<NodeConf>, settings: NodeSettings, at: Time) -> Command {
     Operation::CreateNodes { nodes, settings }.at(at)
 }
 
-pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
+pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Action, Refused> {
     let (nodes, settings) = line(msg.extra.as_deref().unwrap_or(""), cluster)
         .map_err(|refused| Refused { errno: WireErrno::SLURM_ERROR.0, ..refused })?;
     let comes_later =
@@ -64,16 +65,16 @@ pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<D
         let text = format!("Node already exists in the node table ({})", known.name);
         return Err(Refused::because(WireErrno::ESLURM_NODE_ALREADY_EXISTS.0, text));
     }
-    Ok(Decision::Propose(Box::new(creation(nodes, settings, now)), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(creation(nodes, settings, now)), ReplyKind::Code))
 }
 
-pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Decision, Refused> {
+pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Action, Refused> {
     let names = select(cluster, msg.node_names.as_deref().unwrap_or_default(), "NodeName")?;
     if names.is_empty() {
         return Err(Errno::InvalidNodeName.into());
     }
     let command = |node| Box::new(Operation::DeleteNode { node }.at(now));
-    Ok(Decision::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
+    Ok(Action::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
 }
 
 /// Returns the command that creates the node of a `slurmd -Z` registration, unless it exists.

@@ -9,9 +9,10 @@ use flurm_model::{
 use flurm_wire::messages::{RcMsg, RebootNodes, SuspendExceptions};
 use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
 
+use crate::action::Action;
 use crate::node::selection::select;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind, Rpc, code};
+use crate::request::{Gather, ReplyKind, Rpc, code};
 use crate::view::context::ViewContext;
 
 /// Drain the node until it reboots (slurm_protocol_defs.h, `REBOOT_FLAGS_ASAP`).
@@ -20,7 +21,7 @@ const FLAG_ASAP: u16 = 1;
 const FLAG_FORCE: u16 = 2;
 
 /// Handles `scontrol reboot` with one command per node. Administrators only.
-pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<Decision, Refused> {
+pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     if !settings.power.reboots || msg.power_action_name.is_some() {
@@ -53,7 +54,7 @@ pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<De
     };
     let commands = names.iter().map(command).collect();
     let tells = release >= Release::V24_11.version();
-    Ok(Decision::ProposeMany(commands, Gather::Rebooted { names, tells }))
+    Ok(Action::ProposeMany(commands, Gather::Rebooted { names, tells }))
 }
 
 /// Builds the reboot reply, which lists the skipped nodes for clients that can print them.
@@ -103,7 +104,7 @@ pub(crate) fn change_exceptions(
     kind: Overridable,
     msg: &SuspendExceptions,
     now: Time,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     let text = msg.update_str.clone().unwrap_or_default();
     // slurm.h, `update_mode_t`.
     let change = match msg.mode {
@@ -113,7 +114,7 @@ pub(crate) fn change_exceptions(
         _ => return Err(Errno::NotSupported.into()),
     };
     let act = ClusterAct::ChangeSuspendExceptions(kind, change);
-    Ok(Decision::Propose(Box::new(Operation::OfCluster { act }.at(now)), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(Operation::OfCluster { act }.at(now)), ReplyKind::Code))
 }
 
 /// Encodes a limit in seconds for the wire, or `unset` if there is none.

@@ -12,19 +12,20 @@ use flurm_wire::records::{NodeRegistration, TresRecord};
 use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
 
 use crate::accounting::usage::with_usage;
+use crate::action::Action;
 use crate::node::{dynamic, lost_spool};
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, ReplyKind, Rpc};
+use crate::request::{Gather, ReplyKind, Rpc};
 
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
 const REGISTRATION_WANTS_TRES: u16 = 1 << 1;
 
-pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<Decision, Refused> {
+pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<Action, Refused> {
     let Rpc { cluster, now, .. } = rpc;
     let peer = rpc.request.peer.as_str();
     // The daemon registers again after its node is created.
     if let Some(command) = dynamic::of_daemon(registration, peer, cluster, now)? {
-        return Ok(Decision::Propose(Box::new(command), ReplyKind::Again));
+        return Ok(Action::Propose(Box::new(command), ReplyKind::Again));
     }
     let name = registration.node_name.as_deref().unwrap_or("");
     let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
@@ -54,19 +55,19 @@ pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<
             let first = dynamic::of_successor(registration, peer, node, is_replaced, cluster, now)?;
             if !first.is_empty() {
                 let commands = first.into_iter().map(Box::new).collect();
-                return Ok(Decision::ProposeMany(commands, Gather::Again));
+                return Ok(Action::ProposeMany(commands, Gather::Again));
             }
         }
         if let Some(down) =
             lost_spool::before_registration(cluster, node, &facts, spool.first_run, now)
         {
-            return Ok(Decision::Propose(Box::new(down), ReplyKind::Again));
+            return Ok(Action::Propose(Box::new(down), ReplyKind::Again));
         }
     }
     let hostname = registration.hostname.as_deref();
     if let Some(changes) = super::addresses::of_cloud_node(node, peer, hostname) {
         let update = super::control::update(node, changes, cluster.settings().slurm_uid, now);
-        return Ok(Decision::Propose(Box::new(update), ReplyKind::Again));
+        return Ok(Action::Propose(Box::new(update), ReplyKind::Again));
     }
     let node = node.conf.name.clone();
     let running = registration.step_id.iter().filter(|step| !lacks_script(step, &node, cluster));
@@ -79,7 +80,7 @@ pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<
     }
     .at(now);
     let wants_tres = registration.flags & REGISTRATION_WANTS_TRES != 0;
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Registered { node, wants_tres }))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Registered { node, wants_tres }))
 }
 
 /// The changeable features that a registration reports.
@@ -131,7 +132,7 @@ pub(super) fn facts(registration: &NodeRegistration) -> NodeFacts {
     }
 }
 
-pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<Decision, Refused> {
+pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<Action, Refused> {
     let Rpc { cluster, now, .. } = rpc;
     let step = end.step_id.0;
     let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
@@ -146,10 +147,10 @@ pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<
         node_restarted: lost,
     };
     let command = with_usage(Operation::batch_complete(end).at(now), usage, cluster);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Report))
 }
 
-pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Decision, Refused> {
+pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Action, Refused> {
     let step = end.job.0;
     let command = Operation::EpilogComplete {
         job: JobId(step.job_id),
@@ -158,7 +159,7 @@ pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Decisio
         rc: end.return_code,
     }
     .at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Report))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Report))
 }
 
 /// The built-in TRES with Slurm's IDs.

@@ -6,13 +6,14 @@ use flurm_model::{Cluster, Errno, NodeChanges, NodeName, NodeStateChange, Operat
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{INFINITE, NO_VAL};
 
+use crate::action::Action;
 use crate::job::submit::number;
 use crate::node::selection::select;
 use crate::refused::Refused;
-use crate::request::{Decision, Gather, Rpc};
+use crate::request::{Gather, Rpc};
 
 /// Handles a node update with one command per node. Administrators only.
-pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Decision, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     let names = select(cluster, change.node_names.as_deref().unwrap_or_default(), "NodeName")?;
@@ -52,7 +53,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Decision, Refu
         Box::new(Operation::UpdateNode { node, by, changes }.at(now))
     };
     let commands = names.into_iter().enumerate().map(command).collect();
-    Ok(Decision::ProposeMany(commands, Gather::FirstRefusal))
+    Ok(Action::ProposeMany(commands, Gather::FirstRefusal))
 }
 
 /// Refuses power states without power saving, and `ALLOCATED` for a node without jobs.

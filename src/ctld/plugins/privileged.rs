@@ -60,7 +60,7 @@ pub struct PrivilegedFields {
     admin_comment: Option<String>,
     site_factor: Option<i32>,
     nice: Option<i32>,
-    priority: Option<u32>,
+    pub(crate) priority: Option<u32>,
     reboot: bool,
 }
 
@@ -93,28 +93,8 @@ impl PrivilegedFields {
         }
     }
 
-    /// Adds `all`, one for each description of the request, to the command that was decided.
-    ///
-    /// An update runs with the caller's rights, so its privileged changes are returned as a second
-    /// command, to be proposed if the first succeeds.
-    pub fn apply(all: &[Self], command: &mut Command) -> Option<Command> {
-        let first = all.first()?;
-        let (by, specs) = match &mut command.operation {
-            Operation::Submit { by, spec, .. } | Operation::Allocate { by, spec, .. } => {
-                (by, std::slice::from_mut(&mut **spec))
-            }
-            Operation::SubmitHet { by, specs, .. } | Operation::SetCrontab { by, specs, .. } => {
-                (by, &mut specs[..])
-            }
-            _ => return first.second_update(command),
-        };
-        // In a submission, the actor's privilege only makes an explicit priority count.
-        by.privileged |= all.iter().any(|fields| fields.priority.is_some());
-        all.iter().zip(specs).for_each(|(fields, spec)| fields.add_to(spec));
-        None
-    }
-
-    fn add_to(&self, spec: &mut JobSpec) {
+    /// Adds the fields to a job that is submitted.
+    pub(crate) fn add_to(&self, spec: &mut JobSpec) {
         spec.admin_comment = self.admin_comment.clone().or(spec.admin_comment.take());
         spec.nice = self.nice.unwrap_or(spec.nice);
         spec.priority = self.priority.or(spec.priority);
@@ -122,7 +102,9 @@ impl PrivilegedFields {
         spec.requests.site_factor = self.site_factor.unwrap_or_default();
     }
 
-    fn second_update(&self, first: &Command) -> Option<Command> {
+    /// An update runs with the caller's rights, so its privileged changes are a second command, to be
+    /// proposed if the first succeeds.
+    pub fn second_update(&self, first: &Command) -> Option<Command> {
         if self.admin_comment.is_none() && self.site_factor.is_none() {
             return None;
         }

@@ -3,22 +3,13 @@
 //! [`flurm_wire::Message`] also has replies and requests to other daemons. The wildcard arms are for
 //! those: [`crate::authorize`] refuses them before a column is read.
 
-/// Expands a row's handler for `route` or for `host_action`.
+/// Expands a row's handler.
 macro_rules! handler {
-    (route decide $body:expr) => {
+    (decide $body:expr) => {
         $body
     };
-    (route reply $body:expr) => {
-        Ok(Decision::Reply($body))
-    };
-    (route host $body:expr) => {
-        Ok(Decision::Elsewhere)
-    };
-    (action host $body:expr, $request:ident) => {
-        $body
-    };
-    (action $other:ident $body:expr, $request:ident) => {
-        Err(unsupported($request.message))
+    (reply $body:expr) => {
+        Ok(Action::Reply($body))
     };
 }
 
@@ -107,35 +98,19 @@ macro_rules! requests {
             }
         }
 
-        /// Runs the handler of an authorized request, unless it is one for [`host_action`].
+        /// Runs the handler of an authorized request.
         pub(crate) fn route(
             $request: &Request<'_>,
             $cluster: &Cluster,
             $now: Time,
-        ) -> Result<Decision, Refused> {
+        ) -> Result<Action, Refused> {
             let ($caller, $visibility) = ($request.identity, Visibility::of($request, $cluster));
             let $rpc = Rpc { request: $request, caller: $caller, cluster: $cluster, now: $now };
             let $view = || ViewContext::new($cluster, $now).read_by($request.release);
             match $request.message {
                 $(Message::$variant $(($msg))? => {
                     $(let _ = $msg;)?
-                    handler!(route $kind $handler)
-                })*
-                _ => Ok(Decision::Elsewhere),
-            }
-        }
-
-        /// Decides an authorized request that needs I/O or the leader's local state.
-        pub(crate) fn host_action(
-            $request: &Request<'_>,
-            $cluster: &Cluster,
-            $now: Time,
-        ) -> Result<Action, Refused> {
-            let ($caller, $view) = ($request.identity, || ViewContext::new($cluster, $now));
-            match $request.message {
-                $(Message::$variant $(($msg))? => {
-                    $(let _ = $msg;)?
-                    handler!(action $kind $handler, $request)
+                    handler!($kind $handler)
                 })*
                 _ => Err(unsupported($request.message)),
             }

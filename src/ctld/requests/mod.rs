@@ -11,7 +11,7 @@
 //! | `job` | The field that may name a job by its SLUID alone, or `()` |
 //! | `federated` | The job whose controlling cluster must answer, if any |
 //! | `size` | The bounds that are checked before anything else reads it |
-//! | `handler` | `decide` gives a [`crate::Decision`], `reply` a message, and `host` an [`crate::Action`] |
+//! | `handler` | `decide` gives an [`crate::Action`], and `reply` a message |
 //!
 //! Every controller answers the `local` requests itself, even without a quorum.
 

@@ -7,10 +7,11 @@ use flurm_wire::records::{JobInfo, JobInfoMsg, NodeInfoMsg, PartitionInfoMsg};
 use flurm_wire::{Errno, Message, UnixTime};
 
 use crate::access::visibility::Visibility;
+use crate::action::Action;
 use crate::job::remote::for_client_of;
 use crate::listing::select;
 use crate::refused::Refused;
-use crate::request::{Decision, Request};
+use crate::request::Request;
 use crate::view::context::ViewContext;
 
 /// Fails with `SLURM_NO_CHANGE_IN_DATA` if the client's copy is current. Wire times are whole
@@ -27,22 +28,22 @@ pub(super) fn changed_jobs<'a>(
     request: &Request<'a>,
     seen: UnixTime,
     view: ViewContext<'a>,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     unless_unchanged(seen, view.cluster.updated().jobs)?;
     jobs(request, view)
 }
 
-pub(super) fn jobs<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Decision, Refused> {
+pub(super) fn jobs<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Action, Refused> {
     let view = view.with_estimates(request.estimates);
     let visibility = Visibility::of(request, view.cluster);
     let (jobs, show_flags) = select::jobs(request.message, view.cluster, visibility)?;
     Ok(listed(&view, jobs.map(|job| view.listed_job(job, show_flags)).collect()))
 }
 
-fn listed(view: &ViewContext<'_>, jobs: Vec<JobInfo>) -> Decision {
+fn listed(view: &ViewContext<'_>, jobs: Vec<JobInfo>) -> Action {
     let last_update = UnixTime(view.now.secs());
     let last_backfill = view.last_backfill();
-    Decision::Reply(Message::ResponseJobInfo(JobInfoMsg { last_update, last_backfill, jobs }))
+    Action::Reply(Message::ResponseJobInfo(JobInfoMsg { last_update, last_backfill, jobs }))
 }
 
 pub(super) fn job_states(
@@ -64,18 +65,18 @@ pub(super) fn changed_nodes<'a>(
     request: &Request<'a>,
     seen: UnixTime,
     view: ViewContext<'a>,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     Visibility::of(request, view.cluster).nodes()?;
     unless_unchanged(seen, view.cluster.updated().nodes)?;
     nodes(request, view)
 }
 
-pub(super) fn nodes<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Decision, Refused> {
+pub(super) fn nodes<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Action, Refused> {
     let view = view.with_estimates(request.estimates);
     let visibility = Visibility::of(request, view.cluster);
     let nodes = select::nodes(request.message, &view, visibility)?.collect();
     let listed = NodeInfoMsg { last_update: UnixTime(view.now.secs()), hidden_nodes: None, nodes };
-    Ok(Decision::Reply(Message::ResponseNodeInfo(listed)))
+    Ok(Action::Reply(Message::ResponseNodeInfo(listed)))
 }
 
 pub(super) fn partitions(
@@ -83,17 +84,17 @@ pub(super) fn partitions(
     visibility: Visibility<'_>,
     seen: UnixTime,
     show_flags: u16,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     visibility.partitions()?;
     unless_unchanged(seen, view.cluster.updated().partitions)?;
     let partitions = select::partitions(view.cluster, visibility, show_flags)?;
     let partitions = partitions.map(|partition| view.partition(partition)).collect();
     let listed = PartitionInfoMsg { last_update: UnixTime(view.now.secs()), partitions };
-    Ok(Decision::Reply(Message::ResponsePartitionInfo(listed)))
+    Ok(Action::Reply(Message::ResponsePartitionInfo(listed)))
 }
 
-pub(super) fn licenses(view: &ViewContext<'_>, seen: UnixTime) -> Result<Decision, Refused> {
+pub(super) fn licenses(view: &ViewContext<'_>, seen: UnixTime) -> Result<Action, Refused> {
     let updated = view.cluster.updated();
     unless_unchanged(seen, updated.jobs.max(updated.config))?;
-    Ok(Decision::Reply(view.licenses()))
+    Ok(Action::Reply(view.licenses()))
 }

@@ -22,7 +22,7 @@ use crate::job::{
 use crate::launch::prepare;
 use crate::lookups::Needs;
 use crate::refused::Refused;
-use crate::request::{Decision, Request, Rpc};
+use crate::request::{Request, Rpc};
 use crate::view::context::ViewContext;
 use crate::{federation, node};
 
@@ -106,7 +106,7 @@ requests! {
     RequestJobNotify(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (msg.step_id),
         federated: routing::control(msg.step_id), size: LONG_TEXT.text("message", &msg.message),
-        handler: host(action::notify(caller, msg, cluster)),
+        handler: decide(action::notify(caller, msg, cluster)),
     }
     RequestCompleteJobAllocation(msg) {
         class: Release, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
@@ -115,7 +115,7 @@ requests! {
     RequestJobSbcastCred(msg) {
         class: Query, cost: Varies, lookups: Nothing, job: (msg.step_id), federated: None,
         size: Ok(()),
-        handler: host(
+        handler: decide(
             sbcast_credential(caller, msg.step_id, &view()).map(Box::new).map(Action::SignSbcast)
         ),
     }
@@ -241,7 +241,7 @@ requests! {
     }
     RequestStatsInfo(msg) {
         class: Query, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: host(Ok(Action::Statistics { reset: msg.command_id == STATS_RESET })),
+        handler: decide(Ok(Action::Statistics { reset: msg.command_id == STATS_RESET })),
     }
     RequestLicenseInfo(msg) {
         class: Read, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
@@ -259,7 +259,7 @@ requests! {
     RequestNodeAliasAddrs(msg) {
         class: Query, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: size::host_list(&msg.node_list),
-        handler: host(node::addresses::endpoints(msg, cluster).map(Action::SignAddresses)),
+        handler: decide(node::addresses::endpoints(msg, cluster).map(Action::SignAddresses)),
     }
     RequestFedInfo {
         class: Read, cost: Cheap, lookups: Nothing, job: (), federated: None, size: Ok(()),
@@ -276,7 +276,7 @@ requests! {
     RequestBurstBufferStatus(msg) {
         class: Query, cost: Varies, lookups: Nothing, job: (), federated: None,
         size: LONG_TEXT.check("arguments", size::exec_bytes(&msg.argv)),
-        handler: host(Ok(action::burst_buffer_status(caller, &msg.argv))),
+        handler: decide(Ok(action::burst_buffer_status(caller, &msg.argv))),
     }
 
     // Administration.
@@ -338,19 +338,19 @@ requests! {
     }
     RequestReconfigure {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: host(Ok(Action::Reconfigure)),
+        handler: decide(Ok(Action::Reconfigure)),
     }
     AccountingUpdateMsg(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: host(Ok(Action::AccountingUpdate(msg.updates.clone()))),
+        handler: decide(Ok(Action::AccountingUpdate(msg.updates.clone()))),
     }
     AccountingFirstReg {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: host(Ok(Action::AccountingUpdate(Vec::new()))),
+        handler: decide(Ok(Action::AccountingUpdate(Vec::new()))),
     }
     AccountingRegisterCtld {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),
-        handler: host(Ok(Action::AccountingUpdate(Vec::new()))),
+        handler: decide(Ok(Action::AccountingUpdate(Vec::new()))),
     }
     RequestSetDebugLevel(msg) {
         class: Change, cost: Varies, lookups: Nothing, job: (), federated: None, size: Ok(()),

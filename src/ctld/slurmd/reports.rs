@@ -11,9 +11,10 @@ use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 
 use crate::access::job::modifiable_target;
+use crate::action::Action;
 use crate::job::target::Target;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc, code};
+use crate::request::{ReplyKind, Rpc, code};
 use crate::slurmd::{is_among, release_in, release_of};
 
 /// The lowest job ID of `srun --no-allocate`, which the controller does not know.
@@ -128,7 +129,7 @@ pub(crate) fn drain_instead(
     node: &Node,
     cluster: &Cluster,
     now: Time,
-) -> Option<Decision> {
+) -> Option<Action> {
     let is_slurmd = sender(report).is_some();
     // Neither daemon sees the other's jobs, so accepting it would requeue jobs that still run.
     if changes_daemon(report, node)
@@ -142,7 +143,7 @@ pub(crate) fn drain_instead(
         Errno::ESLURMD_SETUP_ENVIRONMENT_ERROR => "Failed to load user environment",
         _ => return None,
     };
-    Some(Decision::Propose(drain(cluster, node, reason.to_owned(), now), ReplyKind::Code))
+    Some(Action::Propose(drain(cluster, node, reason.to_owned(), now), ReplyKind::Code))
 }
 
 /// Returns the release of the slurmd that registers; `None` for flurmd.
@@ -162,7 +163,7 @@ fn refuse_other_daemon(
     node: &Node,
     cluster: &Cluster,
     now: Time,
-) -> Option<Decision> {
+) -> Option<Action> {
     // Only this slurmd reads the protocol of flurmd's launches, and so can have accepted one.
     let takes_launches = sender(report) == Some(Release::NEWEST);
     let is_listed = |job: &Job| {
@@ -184,10 +185,10 @@ fn refuse_other_daemon(
         let (old, new) = if is_slurmd { ("flurmd", "slurmd") } else { ("slurmd", "flurmd") };
         let reason = format!("{new} started while jobs of {old} were running");
         if node.reason != reason {
-            return Some(Decision::Propose(drain(cluster, node, reason, now), ReplyKind::Again));
+            return Some(Action::Propose(drain(cluster, node, reason, now), ReplyKind::Again));
         }
     }
-    must_wait.then(|| Decision::Reply(code(EAGAIN)))
+    must_wait.then(|| Action::Reply(code(EAGAIN)))
 }
 
 /// Whether a job runs on the node, with a script or step that started after `boot`.
@@ -232,22 +233,22 @@ pub fn awaits_confirmation(message: &Message, cluster: &Cluster, now: Time) -> b
 
 /// Handles the requeue request with which slurmd reports a failed launch. It succeeds if the
 /// attempt has already ended, because a refusal makes slurmd cancel the job.
-pub(crate) fn launch_failed(rpc: Rpc<'_>, id: StepId) -> Result<Decision, Refused> {
+pub(crate) fn launch_failed(rpc: Rpc<'_>, id: StepId) -> Result<Action, Refused> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let is_current = |job: &&Job| id.sluid == 0 || id.sluid == job.attempt.0 || job.het.is_some();
     let runs = |job: &&Job| matches!(job.base, JobBase::Running | JobBase::Suspended);
     let Some(job) = cluster.job(JobId(id.job_id)).filter(is_current).filter(runs) else {
-        return Ok(Decision::Reply(code(Errno::SLURM_SUCCESS.0)));
+        return Ok(Action::Reply(code(Errno::SLURM_SUCCESS.0)));
     };
     // slurmd also abandons a launch whose sender has gone. That launch stays unconfirmed, and the
     // leader repeats it.
     if matches!(job.launch, Launch::Needed { since } if since + CONFIRMATION_MAX < now) {
-        return Ok(Decision::Reply(code(Errno::SLURM_SUCCESS.0)));
+        return Ok(Action::Reply(code(Errno::SLURM_SUCCESS.0)));
     }
     // The attempt selects one task, although its job ID may be that of a whole array.
     let (found, _) = modifiable_target(caller, cluster, &Target::of(id.with_sluid(job.attempt.0)))?;
     let hold = !cluster.settings().programs.retries_elsewhere;
     let act = TaskAct::Requeue(RequeueFlags { hold, ..RequeueFlags::default() });
     let (command, kind) = found.command(now, caller.actor(cluster.settings()), act);
-    Ok(Decision::Propose(Box::new(command), kind))
+    Ok(Action::Propose(Box::new(command), kind))
 }

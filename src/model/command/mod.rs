@@ -75,7 +75,7 @@ pub struct Command {
     pub receipt: Option<ReceiptPart>,
     /// The texts to which its [packed](crate::Cluster::pack) batches refer.
     pub(crate) texts: CommandTexts,
-    /// What it does.
+    /// The state change.
     pub operation: Operation,
 }
 

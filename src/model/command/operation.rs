@@ -12,7 +12,7 @@ use crate::{
     PowerProgram, PowerStep, Reason, RequeueFlags, Start, StepSpec, TaskAct, TaskSet,
 };
 
-/// What a [`Command`] does. Stored: append new variants.
+/// The state change of a [`Command`]. Stored: append new variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// Applies a configuration. Idempotent.

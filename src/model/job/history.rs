@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{CLUSTER_VERSION_DETAILS, Cluster, FailedProlog, IdleGpus, NodeName};
 
-/// What has happened to one job. An array task starts with that of its array's
-/// record. Stored: append fields.
+/// The rare events of one job. An array task starts with those of its array's record.
+/// Stored: append fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct History {
     /// The time up to which the job has been charged at earlier prices.

@@ -81,11 +81,11 @@ impl<'a> Leader<'a> {
             private_data: 0,
             gather_s: 0,
             has_scheduler_log: false,
+            command_inputs: flurm_ctld::CommandInputs::of(&self.nodes.conf),
             restrictions: Default::default(),
             estimates: &StartEstimates::default(),
         };
-        let action = flurm_ctld::decide(&request, &self.cluster, NOW);
-        flurm_ctld::with_pack_nodes(action, &self.nodes.conf)
+        flurm_ctld::decide(&request, &self.cluster, NOW)
     }
 
     /// Applies a command from its encoding in the log.

@@ -114,11 +114,12 @@ impl Leader {
             private_data: conf.private_data,
             gather_s: 0,
             has_scheduler_log: false,
+            command_inputs: flurm_ctld::CommandInputs::of(conf),
             restrictions: Default::default(),
             estimates: &StartEstimates::default(),
         };
         let action = flurm_ctld::decide(&request, &self.cluster, self.now);
-        match flurm_ctld::with_pack_nodes(action, conf) {
+        match action {
             Action::Reply(reply) => (reply, None),
             Action::Propose(command, kind) => {
                 let reply = self.commit(&command);

@@ -13,8 +13,8 @@ use flurm_wire::{Errno, JobRef, StepId, messages as m, names as n, records as r}
 
 use super::*;
 use crate::access::rpc::unsupported;
-use crate::requests::table::{host_action, route};
-use crate::{Decision, TokenPolicy, authorize_local};
+use crate::requests::table::route;
+use crate::{Action, TokenPolicy, authorize_local};
 
 /// Each role with the letter that stands for it in [`CASES`].
 const ROLES: [(char, u32); 7] = [
@@ -309,12 +309,8 @@ fn every_rule_admits_the_roles_that_slurm_admits() {
 fn exactly_the_requests_with_a_handler_have_a_rule() {
     let site = site();
     let has_handler = |message: &Message| {
-        site.request(0, message, |request| match route(request, &site.cluster, NOW) {
-            Ok(Decision::Elsewhere) => {
-                host_action(request, &site.cluster, NOW).err() != Some(unsupported(message))
-            }
-            _ => true,
-        })
+        let refusal = site.request(0, message, |request| route(request, &site.cluster, NOW).err());
+        refusal != Some(unsupported(message))
     };
     let mut served: BTreeSet<&str> = LOCAL.split(' ').collect();
     for entry in M::REGISTERED {

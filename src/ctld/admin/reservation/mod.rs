@@ -15,8 +15,9 @@ use flurm_model::{Cluster, Errno, Operation, reservation_flags as flags};
 use flurm_wire::records::{ReservationName, UpdateReservation};
 use flurm_wire::{INFINITE, Message, NO_VAL, UnixTime};
 
+use crate::action::Action;
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Request, Rpc};
+use crate::request::{ReplyKind, Request, Rpc};
 
 /// `SLURM_ERROR`.
 pub(crate) const UNSPECIFIED: u32 = u32::MAX;
@@ -28,7 +29,7 @@ pub(crate) fn answer(
     rpc: Rpc<'_>,
     change: &UpdateReservation,
     create: bool,
-) -> Result<Decision, Refused> {
+) -> Result<Action, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     check_user(request, change.name.as_deref(), cluster)?;
@@ -48,17 +49,17 @@ pub(crate) fn answer(
     };
     let (by, reservation) = (caller.actor(settings), Box::new(wanted));
     let command = Operation::PutReservation { by, create, reservation }.at(now);
-    Ok(Decision::Propose(Box::new(command), kind))
+    Ok(Action::Propose(Box::new(command), kind))
 }
 
 /// Handles `scontrol delete reservation`: for operators and, with `USER_DELETE`, its users.
-pub(crate) fn delete(rpc: Rpc<'_>, msg: &ReservationName) -> Result<Decision, Refused> {
+pub(crate) fn delete(rpc: Rpc<'_>, msg: &ReservationName) -> Result<Action, Refused> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     check_user(request, msg.name.as_deref(), cluster)?;
     let name = msg.name.as_deref().unwrap_or("").to_owned();
     let command = Operation::DeleteReservation { by: caller.actor(settings), name }.at(now);
-    Ok(Decision::Propose(Box::new(command), ReplyKind::Code))
+    Ok(Action::Propose(Box::new(command), ReplyKind::Code))
 }
 
 /// Admits operators and, with `USER_DELETE` or `user_resv_delete`, the reservation's users

@@ -13,10 +13,11 @@ use flurm_wire::records::StepCreate;
 use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release};
 
 use crate::access::job::job_to_run_in;
+use crate::action::Action;
 use crate::job::async_steps;
 use crate::job::submit::{limit, memory, number, text};
 use crate::refused::Refused;
-use crate::request::{Decision, ReplyKind, Rpc};
+use crate::request::{ReplyKind, Rpc};
 
 /// Node count that means all of the job's nodes.
 const ALL_NODES: u32 = INFINITE;
@@ -24,7 +25,7 @@ const ALL_NODES: u32 = INFINITE;
 /// the nodes.
 const FLAGS_KNOWN: u32 = (step_flags::ASYNC << 1) - 1;
 
-pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Decision, Refused> {
+pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Action, Refused> {
     let Rpc { request, cluster, now: at, .. } = rpc;
     let (key, release) = (request.key, request.release);
     let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
@@ -48,7 +49,7 @@ pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Decision, Refused
     let kind = launch.as_ref().map_or(ReplyKind::StepCreated { release }, |_| ReplyKind::Submitted);
     let (spec, options, launch) = (spec.into(), Some(options.into()), launch.map(Into::into));
     let command = Operation::PlaceStep { job: job.id, key, spec, options, launch }.at(at);
-    Ok(Decision::Propose(Box::new(command), kind))
+    Ok(Action::Propose(Box::new(command), kind))
 }
 
 fn resolve(

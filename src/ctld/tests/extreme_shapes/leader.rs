@@ -90,11 +90,12 @@ impl<'t> Leader<'t> {
             private_data: 0,
             gather_s: 0,
             has_scheduler_log: false,
+            command_inputs: flurm_ctld::CommandInputs::of(&self.conf),
             restrictions: Default::default(),
             estimates: &StartEstimates::default(),
         };
         let action = metered(|| flurm_ctld::decide(&request, &self.cluster, NOW));
-        let reply = match flurm_ctld::with_pack_nodes(action, &self.conf) {
+        let reply = match action {
             Action::Reply(_) => return None,
             Action::Propose(command, _) => self.commit(&command),
             Action::ProposeMany(all, _) => all.iter().fold(Reply::Done, |_, it| self.commit(it)),

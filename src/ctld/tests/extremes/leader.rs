@@ -5,8 +5,7 @@ use std::hint::black_box;
 use flurm_base::{JobId, Span, Time, work};
 use flurm_conf::Conf;
 use flurm_ctld::{
-    Action, Decision, Diagnostics, Expected, Identity, ReplyKind, Request, StartEstimates,
-    ViewContext,
+    Action, Diagnostics, Expected, Identity, ReplyKind, Request, StartEstimates, ViewContext,
 };
 use flurm_model::{
     BatchEnd, BurstAct, Cluster, ClusterAct, Command, Job, Operation, Order, Reply, TriggerAct,
@@ -174,6 +173,7 @@ impl<'t> Leader<'t> {
             private_data: 0,
             gather_s: 0,
             has_scheduler_log: false,
+            command_inputs: Default::default(),
             restrictions: Default::default(),
             estimates,
         }
@@ -184,7 +184,7 @@ impl<'t> Leader<'t> {
         let (cluster, now) = (&self.cluster, self.now);
         // The budgets do not hold for a handler that runs without the limits.
         if self.mode == Mode::Unchecked
-            && let Decision::Propose(mut command, kind) = flurm_ctld::answer(&request, cluster, now)
+            && let Action::Propose(mut command, kind) = flurm_ctld::answer(&request, cluster, now)
         {
             if let Operation::Submit { spec, .. } = &mut command.operation {
                 // Earlier releases stored a node as often as it was listed.

@@ -2,7 +2,7 @@
 
 use flurm_base::Time;
 use flurm_ctld::listing::{self, Cache, Freshness, Poll};
-use flurm_ctld::{Decision, Request};
+use flurm_ctld::{Action, Request};
 use flurm_model::{Actor, Cluster, Command, Config, NodeChanges, NodeStateChange, Operation};
 use flurm_wire::messages::{JobInfoRequest, JobQuery, JobUserInfoRequest};
 use flurm_wire::{JobRef, Message, Release};
@@ -58,7 +58,7 @@ impl Lister {
     }
 
     fn compare(&mut self, request: &Request<'_>, cluster: &Cluster, now: Time, release: Release) {
-        let Decision::Reply(expected) = flurm_ctld::answer(request, cluster, now) else {
+        let Action::Reply(expected) = flurm_ctld::answer(request, cluster, now) else {
             panic!("{} has no reply", request.message.name());
         };
         let build = |cache| listing::build(request, cluster, now, None, cache);

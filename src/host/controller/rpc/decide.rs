@@ -10,7 +10,9 @@ use flurm_base::panics::{Panic, contain};
 use flurm_base::sync::Mutex;
 use flurm_base::{RequestKey, Time};
 use flurm_ctld::requests;
-use flurm_ctld::{Action, Identity, Refused, Request, StartEstimates, topology_names};
+use flurm_ctld::{
+    Action, CommandInputs, Identity, Refused, Request, StartEstimates, topology_names,
+};
 use flurm_model::Cluster;
 use flurm_rt::{AsyncRuntime, Clock, Env, Mpsc, MpscReceiver, MpscSender};
 use flurm_wire::{Errno, Message, Release};
@@ -57,7 +59,7 @@ pub(crate) struct Inputs {
     /// The leader's start estimates.
     pub(crate) estimates: Arc<StartEstimates>,
     pub(crate) files: Arc<Files>,
-    disk_space: Option<u64>,
+    pub(super) command: CommandInputs,
     key: Option<RequestKey>,
     user: Option<(String, Vec<u32>)>,
     peer: String,
@@ -77,8 +79,8 @@ impl Inputs {
             release,
             now,
             estimates,
+            command: CommandInputs { disk_space, ..CommandInputs::of(&files.conf) },
             files,
-            disk_space,
             key: sender.key(),
             user: sender.user.clone(),
             peer: sender.peer.clone(),
@@ -105,6 +107,7 @@ impl Inputs {
             has_scheduler_log: !conf.text("SlurmSchedLogFile").is_empty(),
             restrictions: flurm_ctld::Restrictions::of(conf),
             estimates: &self.estimates,
+            command_inputs: self.command.clone(),
         }
     }
 
@@ -122,11 +125,7 @@ impl Inputs {
         let report =
             flurm_ctld::slurmd::with_attempts(message, release.version(), cluster, now, timeout);
         let request = self.request(report.as_ref().unwrap_or(message));
-        let action = flurm_ctld::decide(&request, cluster, now);
-        flurm_ctld::with_pack_nodes(
-            flurm_ctld::within_disk_space(action, cluster, self.disk_space),
-            conf,
-        )
+        flurm_ctld::decide(&request, cluster, now)
     }
 }
 

@@ -11,7 +11,7 @@ use flurm_base::{Span, Time};
 use flurm_ctld::overload::RecordCharge;
 use flurm_ctld::requests;
 use flurm_ctld::{Action, ReplyKind, topology_names};
-use flurm_model::{Cluster, Operation, SubmitKey};
+use flurm_model::{Cluster, SubmitKey};
 use flurm_rt::{Clock, Env};
 use flurm_wire::{Errno, Message, Release};
 
@@ -229,19 +229,12 @@ async fn answer_new<E: Env>(
         false => None,
     };
     let _shared = controller.local().node_lock.share_for(&message).await;
-    let inputs = Inputs::new(request, release, resolved, LeaderView::own(controller));
-    let (mut action, charge) = decide_and_charge(controller, inputs, &message).await;
-    let second = match &mut action {
-        Action::Propose(command, _) => {
-            let second = flurm_ctld::PrivilegedFields::apply(&privileged, command);
-            flurm_ctld::federation::with_clusters(&message, command, controller.locked().cluster());
-            if let Operation::Submit { submit_key: own, .. }
-            | Operation::SubmitHet { submit_key: own, .. } = &mut command.operation
-            {
-                *own = submit_key;
-            }
-            second
-        }
+    let mut inputs = Inputs::new(request, release, resolved, LeaderView::own(controller));
+    let of_update = privileged.first().cloned();
+    (inputs.command.privileged, inputs.command.submit_key) = (privileged, submit_key);
+    let (action, charge) = decide_and_charge(controller, inputs, &message).await;
+    let second = match (&action, of_update) {
+        (Action::Propose(command, _), Some(fields)) => fields.second_update(command),
         _ => None,
     };
     let additions = Additions { user_message, second: second.map(Box::new) };

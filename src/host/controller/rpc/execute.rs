@@ -18,7 +18,7 @@ use crate::controller::state::{Controller, ProposeFailure, Urgency};
 use crate::controller::{accounting, admin, reconfigure, trace};
 use crate::task::contain_future;
 
-/// What the job_submit plugins add to a decision.
+/// The job_submit plugins' effects that follow a commit.
 pub(super) struct Additions {
     pub(super) user_message: Option<String>,
     /// Privileged changes that follow a successful update.

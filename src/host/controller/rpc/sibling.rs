@@ -51,15 +51,15 @@ pub(crate) async fn admit<E: Env>(
         prepared.map_err(|panic| text_of(&internal_error(panic))).map_err(HandlerError::Refused)?;
     let (resolved, Filtered { message, privileged, .. }) =
         prepared.map_err(|it| text_of(&it)).map_err(HandlerError::Refused)?;
-    let inputs = Inputs::new(&sender, release, resolved, LeaderView::own(controller));
+    let mut inputs = Inputs::new(&sender, release, resolved, LeaderView::own(controller));
+    inputs.command.privileged = privileged;
     let work = move |message: &Message, cluster: &Cluster| inputs.decide(message, cluster);
-    let mut command = match decide::with_state(controller, &message, work).await {
+    let command = match decide::with_state(controller, &message, work).await {
         Ok(Action::Propose(command, _)) => command,
         Ok(Action::Reply(refusal)) => return Err(HandlerError::Refused(text_of(&refusal))),
         Ok(_) => return Err(HandlerError::NotAccepted),
         Err(panic) => return Err(HandlerError::Refused(text_of(&internal_error(panic)))),
     };
-    flurm_ctld::PrivilegedFields::apply(&privileged, &mut command);
     if let Some(refusal) = burst_buffer::validate(controller, &command).await {
         return Err(HandlerError::Refused(text_of(&refusal)));
     }

@@ -1,7 +1,7 @@
 //! Converts saved records by way of the client requests that would recreate them, so that they get
 //! the controller's own parsing and validation.
 
-use flurm_ctld::{Decision, Identity, Request, StartEstimates};
+use flurm_ctld::{Action, Identity, Request, StartEstimates};
 use flurm_model::{Command, Import};
 use flurm_wire::{Errno, Message, Release};
 
@@ -25,15 +25,16 @@ pub(super) fn command(
         private_data: 0,
         gather_s: 0,
         has_scheduler_log: false,
+        command_inputs: Default::default(),
         restrictions: Default::default(),
         estimates: &StartEstimates::default(),
     };
     match flurm_ctld::answer(&request, import.cluster(), import.at()) {
-        Decision::Propose(command, _) => Ok(*command),
-        Decision::Reply(Message::ResponseSlurmRc(reply)) => {
+        Action::Propose(command, _) => Ok(*command),
+        Action::Reply(Message::ResponseSlurmRc(reply)) => {
             Err(Loss::Refused(Errno(reply.return_code).to_string()))
         }
-        Decision::Reply(Message::ResponseSlurmRcMsg(reply)) => {
+        Action::Reply(Message::ResponseSlurmRcMsg(reply)) => {
             Err(Loss::Refused(reply.err_msg.unwrap_or_default()))
         }
         _ => Err(Loss::Unsupported("the controller does not take this request")),

@@ -26,7 +26,7 @@ pub struct RequestId {
     key: RequestKey,
 }
 
-/// What ties a command to the receipt of its request.
+/// A command's reference to the receipt of its request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiptPart {
     /// When it was proposed. A receipt expires from this time of its opening.

@@ -26,6 +26,7 @@ pub mod spank;
 pub mod spill;
 pub mod steps;
 pub mod sync;
+pub mod terminal;
 pub mod text;
 mod time;
 pub mod work;

@@ -1,21 +1,14 @@
 //! Synchronous loading of configuration files, before the runtime starts.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use flurm_conf::{Conf, Diagnostic, FILE_BYTES_MAX, FlurmConf, Severity};
+use flurm_conf::{Conf, Diagnostic, FlurmConf};
 
 /// The [`flurm_conf::Loader`] for the real file system.
 pub fn load(path: &str) -> io::Result<String> {
-    let file = File::open(path)?;
-    let mut bytes = Vec::new();
-    let limit = u64::try_from(FILE_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(1);
-    file.take(limit).read_to_end(&mut bytes)?;
-    if bytes.len() > FILE_BYTES_MAX {
-        return Err(io::Error::other(format!("longer than {FILE_BYTES_MAX} bytes")));
-    }
-    flurm_conf::decode(&bytes)
+    flurm_conf::read_text(File::open(path)?)
 }
 
 /// Whether a daemon would try to read the optional file at `path`. Only a missing one is skipped.
@@ -40,23 +33,6 @@ pub fn flurm_conf(slurm_conf: &Path, conf: &Conf) -> Result<FlurmConf, Vec<Diagn
         FlurmConf::parse(&load, &path.to_string_lossy(), conf)
     } else {
         FlurmConf::without_file(conf)
-    }
-}
-
-/// Formats the errors among `diagnostics`, one per line.
-pub fn errors(diagnostics: &[Diagnostic]) -> String {
-    let errors = diagnostics.iter().filter(|each| each.severity == Severity::Error);
-    errors.map(ToString::to_string).collect::<Vec<_>>().join("\n")
-}
-
-/// A configuration with errors. It is displayed as [`errors`] formats them.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", errors(.0))]
-pub struct InvalidConf(pub Vec<Diagnostic>);
-
-impl From<Vec<Diagnostic>> for InvalidConf {
-    fn from(diagnostics: Vec<Diagnostic>) -> Self {
-        Self(diagnostics)
     }
 }
 

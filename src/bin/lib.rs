@@ -10,7 +10,6 @@ pub mod daemon;
 pub mod usage;
 
 pub use cli::explain;
-pub use cli::whatif;
 pub use cli::wire_tool;
 pub use daemon::debug_flags;
 pub use daemon::logging;

@@ -94,3 +94,20 @@ impl Report {
         }
     }
 }
+
+/// Formats the errors among `diagnostics`, one per line.
+pub fn errors(diagnostics: &[Diagnostic]) -> String {
+    let errors = diagnostics.iter().filter(|each| each.severity == Severity::Error);
+    errors.map(ToString::to_string).collect::<Vec<_>>().join("\n")
+}
+
+/// A configuration with errors. It is displayed as [`errors`] formats them.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", errors(.0))]
+pub struct InvalidConf(pub Vec<Diagnostic>);
+
+impl From<Vec<Diagnostic>> for InvalidConf {
+    fn from(diagnostics: Vec<Diagnostic>) -> Self {
+        Self(diagnostics)
+    }
+}

@@ -14,7 +14,7 @@ mod syntax;
 mod tests;
 
 pub use audit::{Verdict, audit, audit_unread};
-pub use diagnostic::{Diagnostic, Place, Severity};
+pub use diagnostic::{Diagnostic, InvalidConf, Place, Severity, errors};
 pub use files::associations;
 pub use files::burst_buffer::BurstConf;
 pub use files::cgroup::CgroupConf;
@@ -50,7 +50,7 @@ pub use slurm::partition::{PartitionConf, PartitionState, Sharing};
 pub use slurm::rate_limit::RateLimit;
 pub use slurm::recovery::{Recovery, RecoveryError};
 pub use slurm::resolve::parse;
-pub use syntax::encoding::decode;
+pub use syntax::encoding::{decode, read_text};
 pub use syntax::parameters::Parameters;
 pub use syntax::source::{FILE_BYTES_MAX, FILES_MAX, INCLUDE_DEPTH_MAX, Loader, includes};
 pub use syntax::value;

@@ -8,9 +8,16 @@ from .crates import Item, Workspace
 from .record import INPUT, Fact
 
 # The types of these directories count, with all that they contain.
-JSON = ("src/bin/", "src/ctld/", "src/query/", "src/host/admin", "src/host/controller/dashboard")
+JSON = (
+    "src/bin/",
+    "src/ctld/",
+    "src/query/",
+    "src/whatif/",
+    "src/host/admin",
+    "src/host/controller/dashboard",
+)
 # The crate under which the records have the types of another.
-RECORDED_AS = {"flurm_query": "flurm_ctld"}
+RECORDED_AS = {"flurm_query": "flurm_ctld", "flurm_whatif": "flurm_bin"}
 
 
 def facts(workspace: Workspace, root: str) -> Iterator[Fact]:

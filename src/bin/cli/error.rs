@@ -21,7 +21,7 @@ pub(crate) enum CliError {
     #[error("could not explain job {job}: {source}")]
     Explain { job: String, source: ExplainError },
     #[error(transparent)]
-    Whatif(#[from] super::whatif::error::WhatifError),
+    Whatif(#[from] flurm_whatif::WhatifError),
     /// Reported by `flurm wire`.
     #[error(transparent)]
     Wire(flurm_base::BoxError),

@@ -6,12 +6,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use flurm_base::terminal::escaped;
 use flurm_host::admin::user::{Output, OutputQuery, UserRequest};
 use flurm_host::admin::{CallError, Client, Endpoint};
 use flurm_query::inspect::{ErrorKind, QueryError};
 use flurm_rt_tokio::Tokio;
 
-use super::console::text::escaped;
 use super::operate::error::OperateError;
 use super::operate::with_client;
 

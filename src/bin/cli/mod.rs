@@ -15,7 +15,6 @@ mod logs;
 mod migrate;
 mod operate;
 mod setup;
-pub mod whatif;
 pub mod wire_tool;
 
 use std::path::PathBuf;
@@ -112,7 +111,7 @@ enum Command {
     /// Runs a recorded workload through the scheduler once for each configuration and
     /// compares wait times, slowdown, utilization and fairness. Needs no running cluster.
     #[command(verbatim_doc_comment)]
-    Whatif(whatif::Options),
+    Whatif(flurm_whatif::Options),
     /// Show the leader, the quorum and each controller
     ///
     /// Works without a quorum, and says what to do about each problem.

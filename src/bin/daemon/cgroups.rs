@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use flurm_base::BoxError;
-use flurm_conf::CgroupConf;
+use flurm_conf::{CgroupConf, InvalidConf};
 use flurm_rt::Env;
 use flurm_rt_tokio::{CgroupSettings, Constraints, Tokio};
 
 use super::error::DaemonError;
 use super::startup;
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 
 /// Creates the cgroups for jobs and step daemons. Call it before the first process is started.
 ///

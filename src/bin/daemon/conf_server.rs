@@ -5,14 +5,13 @@ use std::net::Ipv6Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use flurm_conf::{Parameters, Paths};
+use flurm_conf::{InvalidConf, Parameters, Paths};
 use flurm_host::configless;
 use flurm_rt::{Env, Net};
 use flurm_rt_tokio::Tokio;
 
 use super::error::FetchError;
 use super::own_node::find;
-use crate::conf_files::InvalidConf;
 use crate::daemon::startup;
 
 /// Default port for `--conf-server`.

@@ -3,9 +3,8 @@
 use std::io;
 
 use flurm_base::BoxError;
+use flurm_conf::InvalidConf;
 use tokio::task::JoinError;
-
-use crate::conf_files::InvalidConf;
 
 /// Why a daemon's process cannot start, or ends with a failure.
 #[derive(Debug, thiserror::Error)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use flurm_conf::{Conf, NodeConf, Parameters};
+use flurm_conf::{Conf, InvalidConf, NodeConf, Parameters};
 use flurm_host::configless;
 use flurm_node::machine;
 use flurm_node::pattern::short;
@@ -12,7 +12,6 @@ use flurm_rt::{Clock, Env};
 use flurm_rt_tokio::Tokio;
 
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 
 pub use super::conf_server::{fetch_conf, fetch_conf_if_needed};
 

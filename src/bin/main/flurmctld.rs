@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use flurm_bin::arguments::Getopt;
-use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, guard};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, reload, startup, usage};
-use flurm_conf::Conf;
+use flurm_conf::{Conf, InvalidConf};
 use flurm_host::admin::Executable;
 use flurm_host::controller::recovery::{SLURM_JOB_STATE, Stopped};
 use flurm_host::{LogControl, Notify, Role, controller};

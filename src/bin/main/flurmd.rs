@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
-use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, cgroups};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, reload, startup, usage};
-use flurm_conf::{Conf, NodeConf, Paths};
+use flurm_conf::{Conf, InvalidConf, NodeConf, Paths};
 use flurm_host::admin::Executable;
 use flurm_host::{LogControl, Notify, Role, node};
 use rustix::mm::{MlockAllFlags, mlockall};

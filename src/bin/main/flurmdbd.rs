@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use flurm_bin::arguments::{Getopt, UsageError};
-use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, reload, startup, usage};
-use flurm_conf::DbdConf;
+use flurm_conf::{DbdConf, InvalidConf};
 use flurm_host::dbd::daemon;
 use flurm_host::{LogControl, Notify};
 

@@ -9,11 +9,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use flurm_bin::arguments::Getopt;
-use flurm_bin::conf_files::InvalidConf;
 use flurm_bin::daemon::{Daemon, Mode, Stop};
 use flurm_bin::logging::{Settings, Verbosity};
 use flurm_bin::{conf_files, own_node, startup, usage};
-use flurm_conf::{Conf, Paths};
+use flurm_conf::{Conf, InvalidConf, Paths};
 use flurm_host::stepd::spank_helper;
 use flurm_host::{LogControl, Setup, pmix_server, stepd};
 use flurm_rt::{Callback, Env};

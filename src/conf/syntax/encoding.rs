@@ -1,7 +1,9 @@
 //! The encoding of configuration files. Like Slurm's, they are bytes: comments and values need not
 //! be UTF-8.
 
-use std::io;
+use std::io::{self, Read};
+
+use crate::FILE_BYTES_MAX;
 
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
@@ -28,4 +30,14 @@ pub(crate) fn without_mark(text: &str) -> (&str, bool) {
 pub(crate) fn has_bare_returns(text: &str) -> bool {
     let text = text.trim_end();
     !text.contains('\n') && text.contains('\r')
+}
+
+/// Reads and [decodes](decode) a file of at most [`FILE_BYTES_MAX`] bytes.
+pub fn read_text(file: impl Read) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > FILE_BYTES_MAX {
+        return Err(io::Error::other(format!("longer than {FILE_BYTES_MAX} bytes")));
+    }
+    decode(&bytes)
 }

@@ -1,9 +1,9 @@
 //! Tab completion of commands, keywords, fields and their values.
 
+use flurm_base::terminal::escaped;
 use flurm_query::inspect::{self, CountQuery, ListQuery, PAGE_MAX, Query, Reply, Selection};
 
 use super::command::COMMANDS;
-use super::text::escaped;
 
 /// Answers the queries for names; `None` if the cluster does not.
 pub(super) type LookUp<'a> = &'a mut dyn FnMut(&Query) -> Option<Reply>;

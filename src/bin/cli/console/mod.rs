@@ -15,10 +15,10 @@ use std::io::{self, BufRead, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use flurm_base::terminal::escaped;
 use live::Live;
 use offline::Offline;
 use session::{Output, Session, Source, Stop};
-use text::escaped;
 
 use self::error::ConsoleError;
 

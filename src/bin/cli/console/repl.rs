@@ -5,6 +5,7 @@ use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 
+use flurm_base::terminal::escaped;
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -16,7 +17,6 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use super::complete::complete;
 use super::error::ConsoleError;
 use super::session::{Session, Stop};
-use super::text::escaped;
 
 /// Lines kept in the history file.
 const HISTORY_MAX: usize = 1_000;

@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use flurm_base::Time;
+use flurm_base::terminal::escaped;
 use flurm_query::inspect::{ErrorKind, Query, QueryError, Reply};
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
@@ -181,7 +182,7 @@ impl Source {
         for round in 1.. {
             let (result, is_last) = (self.show(view, output).await, count == Some(round));
             if output.is_interactive && !output.is_json {
-                let (line, now) = (text::escaped(line.trim()), time_text(self.now()));
+                let (line, now) = (escaped(line.trim()), time_text(self.now()));
                 print(&format!("{CLEAR_SCREEN}{now}  {line}  (Ctrl-C stops)\n\n"))?;
             } else if round > 1 && !output.is_json {
                 print("\n")?;
@@ -192,7 +193,7 @@ impl Source {
                     if !is_last
                         && matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Busy) =>
                 {
-                    eprintln!("error: {}", text::escaped(&error.message));
+                    eprintln!("error: {}", escaped(&error.message));
                 }
                 Err(error) => return Err(error.message.into()),
             }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use flurm_base::Time;
+use flurm_base::terminal::{clipped, escaped};
 use flurm_ctld::explain::{Explanation, Forecasts, JobExplanation, JobForecast, duration};
 use flurm_host::Caller;
 use flurm_host::admin::Request;
@@ -14,7 +15,7 @@ use flurm_rt_tokio::SystemClock;
 
 use super::console::error::ConsoleError;
 use super::console::live::Live;
-use super::console::text::{clipped, escaped, json};
+use super::console::text::json;
 use super::operate::time_text;
 use crate::daemon::startup;
 

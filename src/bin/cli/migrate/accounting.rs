@@ -5,13 +5,12 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use flurm_conf::DbdConf;
+use flurm_conf::{DbdConf, InvalidConf};
 use flurm_host::dbd::migration::{self, Progress};
 use flurm_rt_tokio::Tokio;
 
 use super::error::MigrateError;
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 use crate::daemon::{drop_privileges, startup};
 
 /// Time between two lines about an unfinished part.

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
+use flurm_conf::InvalidConf;
 use flurm_host::admin::{Client, backup};
 use flurm_host::controller::recovery::{SLURM_JOB_STATE, Stopped};
 use flurm_migrate::export::{self, Exported};
@@ -15,7 +16,7 @@ use flurm_rt_tokio::{SystemClock, Tokio};
 
 use super::error::MigrateError;
 use super::{report, state};
-use crate::conf_files::{self, InvalidConf};
+use crate::conf_files;
 use crate::daemon::{drop_privileges, startup};
 
 /// Keeps the jobs as they were imported.

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use flurm_base::BoxError;
+use flurm_conf::InvalidConf;
 use flurm_migrate::import::ImportError;
 
-use crate::conf_files::InvalidConf;
 use crate::daemon::error::DaemonError;
 
 /// Why `flurm migrate` stops.

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use flurm_conf::Conf;
+use flurm_conf::{Conf, InvalidConf};
 use flurm_host::controller::recovery::{self, SLURM_JOB_STATE, Stopped};
 use flurm_migrate::import::{self, Converted, Source};
 use flurm_migrate::slurm_state::read_jobs;
@@ -20,7 +20,6 @@ use super::error::MigrateError;
 use super::{report, slurmctld};
 use crate::cli::conf_check;
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 use crate::daemon::{drop_privileges, startup};
 
 /// The options of `flurm migrate import`.

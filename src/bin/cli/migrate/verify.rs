@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use clap::Args;
-use flurm_conf::Conf;
+use flurm_conf::{Conf, InvalidConf};
 use flurm_migrate::verify::{self, Difference, Interval, Records, View, Window};
 use flurm_rt::Clock;
 use flurm_rt_tokio::SystemClock;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::error::MigrateError;
 use super::report::printable;
 use crate::cli::operate::time_text;
-use crate::conf_files::{self, InvalidConf};
+use crate::conf_files;
 
 /// Differences that are printed for each view.
 const LISTED_MAX: usize = 50;

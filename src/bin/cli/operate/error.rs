@@ -4,8 +4,8 @@ use std::io;
 use std::path::PathBuf;
 
 use flurm_base::BoxError;
+use flurm_conf::InvalidConf;
 
-use crate::conf_files::InvalidConf;
 use crate::daemon::error::DaemonError;
 
 /// Why an operation on the cluster fails.

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 use flurm_base::Time;
+use flurm_base::terminal::escaped;
 use flurm_ctld::NodeAction;
 use flurm_host::admin::Request;
 use flurm_query::goodput::{Hours, Query, ROWS_MAX, Report, Row, Suspect};
 
 use super::error::OperateError;
 use super::{say, table, time_text, with_client};
-use crate::cli::console::text::escaped;
 
 /// How long a controller may take; above its own limit for the accounting storage.
 const WAIT: Duration = Duration::from_secs(40);

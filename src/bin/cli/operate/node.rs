@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use flurm_base::terminal::escaped;
 use flurm_ctld::NodeAction;
 use flurm_host::admin::Request;
 use flurm_query::{Inventory, NodeSummary, PartitionDemand};
 
 use super::error::OperateError;
 use super::{say, table, with_client};
-use crate::cli::console::text::escaped;
 
 /// How long a controller that has just responded may take.
 const WAIT: Duration = Duration::from_secs(15);

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
+use flurm_conf::InvalidConf;
 use flurm_host::admin::Client;
 use flurm_host::admin::health::{self, Health};
 use flurm_host::controller::recovery::{Begun, Stopped};
@@ -15,7 +16,6 @@ use flurm_rt_tokio::{SystemClock, Tokio};
 use super::error::OperateError;
 use super::{time_text, with_client};
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 use crate::daemon::{drop_privileges, startup};
 
 /// The options of both commands.

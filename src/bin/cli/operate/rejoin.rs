@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use flurm_conf::InvalidConf;
 use flurm_host::admin::health;
 use flurm_host::controller::recovery::Stopped;
 use flurm_rt_tokio::Tokio;
 
 use super::error::OperateError;
 use super::with_client;
-use crate::conf_files::{self, InvalidConf};
+use crate::conf_files;
 use crate::daemon::{drop_privileges, startup};
 
 /// Sets the state of a stopped controller aside, if the others can replace it.

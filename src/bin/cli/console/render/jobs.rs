@@ -1,10 +1,11 @@
 //! Jobs, the plan and job histories. Job names come last in a row, so they cannot shift columns.
 
 use flurm_base::Time;
+use flurm_base::terminal::{clipped, escaped};
 use flurm_query::inspect::{History, JobDetail, JobRow, Page, Plan};
 
 use super::{CELL_MAX, duration, footer, groups, optional, optional_time, time, time_limit};
-use crate::cli::console::text::{clipped, escaped, fields, table};
+use crate::cli::console::text::{fields, table};
 
 pub(super) fn list(page: &Page<JobRow>) -> String {
     let row = |job: &JobRow| {

@@ -4,10 +4,11 @@ mod jobs;
 mod nodes;
 pub(super) mod raft;
 
+use flurm_base::terminal::{clipped, escaped};
 use flurm_base::{Span, Time};
 use flurm_query::inspect::{Counts, Group, Page, Reply, Summary, Usage};
 
-use super::text::{clipped, escaped, fields, json, table};
+use super::text::{fields, json, table};
 use crate::cli::operate::time_text;
 
 /// Longest free text in a table, in characters.

@@ -1,9 +1,10 @@
 //! Nodes and partitions.
 
+use flurm_base::terminal::clipped;
 use flurm_query::inspect::{NodeDetail, NodeRow, Page, PartitionRow};
 
 use super::{CELL_MAX, footer, optional, time_limit};
-use crate::cli::console::text::{clipped, fields, table};
+use crate::cli::console::text::{fields, table};
 
 /// Allocated and configured CPUs, memory and GPUs.
 fn loads(node: &NodeRow) -> [String; 3] {

@@ -1,10 +1,11 @@
 //! The Raft state of controllers and of a data directory, and log entries.
 
+use flurm_base::terminal::escaped;
 use flurm_host::admin::health::{Health, Member};
 
 use super::{optional, optional_time, time};
 use crate::cli::console::offline::{LogRow, Position};
-use crate::cli::console::text::{escaped, fields, table};
+use crate::cli::console::text::{fields, table};
 
 const UNCOMMITTED: &str = "may be uncommitted";
 

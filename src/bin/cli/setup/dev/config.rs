@@ -6,7 +6,7 @@
 
 use std::net::TcpListener;
 
-use flurm_conf::{Conf, FlurmConf};
+use flurm_conf::{Conf, FlurmConf, InvalidConf};
 use flurm_ctld::accounting::storage_port;
 use flurm_rt::Env;
 use flurm_rt_tokio::Tokio;
@@ -16,7 +16,6 @@ use super::directory::Directory;
 use super::error::DevError;
 use crate::cli::setup::files::{self, PUBLIC};
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 
 const CONTROLLERS_DEFAULT: u8 = 1;
 const NODES_DEFAULT: u8 = 2;

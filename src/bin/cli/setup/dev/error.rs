@@ -4,12 +4,12 @@ use std::io;
 use std::path::PathBuf;
 
 use flurm_base::BoxError;
+use flurm_conf::InvalidConf;
 use flurm_host::admin::CallError;
 
 use super::directory::REMEDY;
 use super::directory::SOCKET_PATH_MAX;
 use crate::cli::setup::error::SetupError;
-use crate::conf_files::InvalidConf;
 
 /// Why the local cluster cannot be started or stopped.
 #[derive(Debug, thiserror::Error)]

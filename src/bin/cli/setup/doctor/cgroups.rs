@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use flurm_conf::CgroupConf;
+use flurm_conf::{CgroupConf, InvalidConf};
 
 use super::report::Section;
 use super::site::SiteError;
 use super::site::{Kind, Site};
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 
 /// The cgroup file systems of this host.
 #[derive(Debug, Default, PartialEq, Eq)]

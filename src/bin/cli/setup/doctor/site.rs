@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use flurm_base::hostlist::compress;
-use flurm_conf::{Conf, FlurmConf, NodeState};
+use flurm_conf::{Conf, FlurmConf, InvalidConf, NodeState};
 use flurm_host::admin::Endpoint;
 use flurm_node::pattern::short;
 use flurm_rt::{Env, Ident, Net, User};
@@ -16,7 +16,6 @@ use flurm_rt_tokio::{Tokio, Users};
 use super::report::Section;
 use super::survey::concurrently;
 use crate::conf_files;
-use crate::conf_files::InvalidConf;
 
 /// Timeout for one lookup of a host or user.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);

@@ -4,10 +4,10 @@ use std::io;
 use std::path::PathBuf;
 
 use flurm_base::hostlist::Error;
+use flurm_conf::InvalidConf;
 
 use super::CLUSTER_NAME_MAX;
 use crate::cli::setup::error::SetupError;
-use crate::conf_files::InvalidConf;
 
 /// Why `flurm init` cannot write a configuration.
 #[derive(Debug, thiserror::Error)]

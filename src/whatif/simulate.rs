@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use flurm_base::Time;
-use flurm_conf::Conf;
 use flurm_conf::associations::{self, Associations};
+use flurm_conf::{Conf, InvalidConf};
 use flurm_model::{AssociationSource, Cluster, Config, GresPart, Memory, NodeName};
 use flurm_sched::{
     CompletedJob, QueueMetrics, RecordedJob, Replay, ReplayOutcome, ReplayStep, measure,
@@ -18,7 +18,6 @@ use super::error::WhatifError;
 use super::fit::Hardware;
 use super::progress::Progress;
 use super::workload::{Resources, Workload};
-use crate::conf_files::{self, InvalidConf};
 
 /// A configuration to try.
 #[derive(Clone)]
@@ -86,10 +85,10 @@ impl Site {
 
     /// Reads slurm.conf, and the associations.conf beside it.
     fn read(path: &Path) -> Result<Self, WhatifError> {
-        let conf = conf_files::slurm_conf(path).map_err(InvalidConf::from)?;
+        let conf =
+            flurm_conf::parse(&crate::load, &path.to_string_lossy()).map_err(InvalidConf::from)?;
         let file = Some(path.with_file_name("associations.conf")).filter(|file| file.exists());
-        let parsed =
-            file.map(|file| associations::parse(&conf_files::load, &file.to_string_lossy()));
+        let parsed = file.map(|file| associations::parse(&crate::load, &file.to_string_lossy()));
         let associations = parsed.transpose().map_err(InvalidConf::from)?.map(|it| it.associations);
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         Ok(Self { name, path: path.to_owned(), conf, associations, current_nodes: Arc::default() })

@@ -4,14 +4,13 @@ use std::io::Read;
 use std::path::Path;
 
 use flurm_base::database_tls::DatabaseTls;
-use flurm_conf::{DbdConf, DbdStorage, Diagnostic};
+use flurm_conf::{DbdConf, DbdStorage, Diagnostic, InvalidConf};
 use flurm_dbd::history::{ALLOCATION_COLUMNS, EXPORT_COLUMNS, export_allocations};
 use flurm_rt::Location;
 
 use super::error::WhatifError;
 use super::sacct::{Header, Reader};
 use super::{Selection, Workload};
-use crate::conf_files::{self, InvalidConf};
 
 /// The first bytes of an SQLite file.
 const SQLITE_MAGIC: [u8; 16] = *b"SQLite format 3\0";
@@ -19,7 +18,7 @@ const SQLITE_MAGIC: [u8; 16] = *b"SQLite format 3\0";
 /// The database that `path` is, or names if it is flurmdbd's configuration.
 pub(super) fn location(path: &Path) -> Result<Option<(Location, DatabaseTls)>, WhatifError> {
     if path.file_name().is_some_and(|name| name.to_string_lossy().ends_with("dbd.conf")) {
-        let conf = DbdConf::parse(&conf_files::load, &path.to_string_lossy());
+        let conf = DbdConf::parse(&crate::load, &path.to_string_lossy());
         return configured(&conf.map_err(InvalidConf::from)?).map(Some);
     }
     // A pipe can be read only once.

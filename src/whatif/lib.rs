@@ -1,6 +1,6 @@
 //! `flurm whatif`: replays a recorded workload under other configurations.
 
-pub(crate) mod error;
+mod error;
 mod fidelity;
 mod fit;
 mod html;
@@ -18,13 +18,13 @@ mod text;
 mod tune;
 mod workload;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, value_parser};
-use flurm_base::{BoxError, Span, Time};
+use flurm_base::{Span, Time};
 use flurm_sched::SwfTrace;
 
-use self::error::WhatifError;
+pub use self::error::WhatifError;
 use self::fidelity::Fidelity;
 use self::progress::Progress;
 use self::report::Report;
@@ -34,14 +34,15 @@ use self::workload::{Record, Workload};
 /// Maximum size of a text file. A million jobs need about a tenth of it.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 
+/// The command line.
 #[derive(Debug, Default, Args)]
-pub(super) struct Options {
+pub struct Options {
     /// An accounting.db, flurmdbd's slurmdbd.conf, a controller's data directory, the output of
     /// `sacct -P`, or an SWF trace.
     record: PathBuf,
     /// slurm.conf files to compare, the current one first (default: as for --conf).
     #[arg(value_name = "FILE")]
-    pub(super) confs: Vec<PathBuf>,
+    pub confs: Vec<PathBuf>,
     /// Search for better SchedulerParameters, and check them on the later jobs. Changes nothing.
     #[arg(long)]
     tune: bool,
@@ -76,18 +77,17 @@ fn day(text: &str) -> Result<Time, &'static str> {
     sacct::values::time(&format!("{text}T00:00:00")).ok_or("expected YYYY-MM-DD")
 }
 
-/// Replays `record` under each configuration and returns the comparison table.
-///
-/// # Errors
-/// The record or a configuration is unreadable or invalid.
-pub fn run(record: &Path, confs: &[PathBuf]) -> Result<String, BoxError> {
-    let options =
-        Options { record: record.to_owned(), confs: confs.to_vec(), ..Options::default() };
-    Ok(options.run()?)
+/// The [`flurm_conf::Loader`] for the real file system.
+fn load(path: &str) -> std::io::Result<String> {
+    flurm_conf::read_text(std::fs::File::open(path)?)
 }
 
 impl Options {
-    pub(super) fn run(&self) -> Result<String, WhatifError> {
+    /// Replays the record under each configuration, and returns the comparison.
+    ///
+    /// # Errors
+    /// The record or a configuration is unreadable or invalid.
+    pub fn run(&self) -> Result<String, WhatifError> {
         let workload = self.load().map_err(|error| error.in_file(&self.record))?;
         let sites = Site::read_all(&self.confs)?;
         let mut report = if self.tune {

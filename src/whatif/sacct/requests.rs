@@ -10,8 +10,8 @@ use super::command_line::CommandLine;
 use super::rows::Row;
 use super::value;
 use super::values::{count, megabytes, memory, tres, units};
-use crate::cli::whatif::error::WhatifError;
-use crate::cli::whatif::workload::Resources;
+use crate::error::WhatifError;
+use crate::workload::Resources;
 
 /// TRES that measure the use of GPUs.
 const USAGE: [&str; 2] = ["gres/gpumem", "gres/gpuutil"];

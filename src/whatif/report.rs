@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use flurm_base::terminal::{clipped, escaped};
 use flurm_base::{Span, calendar};
 use flurm_ctld::explain::duration;
 use flurm_model::shape::request::gres_requests;
@@ -11,7 +12,6 @@ use flurm_sched::{QueueMetrics, RecordedJob};
 use super::Workload;
 use super::fidelity::Fidelity;
 use super::simulate::Column;
-use crate::cli::console::text::{clipped, escaped};
 
 /// Only the accounts with the most jobs get a row.
 const ACCOUNTS_MAX: usize = 20;

@@ -4,7 +4,7 @@ use flurm_base::{Span, Time, calendar};
 use flurm_model::{Limit, Memory};
 
 /// Parses `YYYY-MM-DDTHH:MM[:SS]`, also with a space or a UTC offset, or seconds since 1970.
-pub(in crate::cli::whatif) fn time(text: &str) -> Option<Time> {
+pub(crate) fn time(text: &str) -> Option<Time> {
     if (9..=10).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.parse().ok().map(Time::from_secs);
     }

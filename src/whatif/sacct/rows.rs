@@ -7,7 +7,7 @@ use std::iter::Peekable;
 
 use super::readings::{self, Syntax};
 use super::values::time;
-use crate::cli::whatif::error::WhatifError;
+use crate::error::WhatifError;
 
 /// Columns that must be present.
 const REQUIRED: [&str; 3] = ["Submit", "Start", "End"];
@@ -17,7 +17,7 @@ const PREAMBLE_LINES_MAX: usize = 50;
 const CELL_LINES_MAX: usize = 200;
 
 /// The table's columns.
-pub(in crate::cli::whatif) struct Header {
+pub(crate) struct Header {
     /// In lower case.
     names: Vec<String>,
     syntaxes: Vec<Syntax>,
@@ -25,14 +25,14 @@ pub(in crate::cli::whatif) struct Header {
 }
 
 /// A row with one cell for each column.
-pub(in crate::cli::whatif) struct Row<'a> {
+pub(crate) struct Row<'a> {
     header: &'a Header,
     cells: Vec<String>,
 }
 
 impl Row<'_> {
     /// Returns a cell; `None` if the column is missing or sacct has no value for it.
-    pub(in crate::cli::whatif) fn get(&self, column: &str) -> Option<&str> {
+    pub(crate) fn get(&self, column: &str) -> Option<&str> {
         let cell = self.cells.get(self.header.position(column)?)?.trim();
         (!readings::is_unset(cell)).then_some(cell)
     }
@@ -40,7 +40,7 @@ impl Row<'_> {
 
 impl Header {
     /// The header of rows that are already split into cells.
-    pub(in crate::cli::whatif) fn of(names: &[&str]) -> Self {
+    pub(crate) fn of(names: &[&str]) -> Self {
         Self::new(names.iter().map(|name| name.to_lowercase()).collect(), String::new())
     }
 
@@ -51,7 +51,7 @@ impl Header {
         Self { names, syntaxes, delimiter }
     }
 
-    pub(in crate::cli::whatif) const fn row_of(&self, cells: Vec<String>) -> Row<'_> {
+    pub(crate) const fn row_of(&self, cells: Vec<String>) -> Row<'_> {
         Row { header: self, cells }
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_model::{Cluster, CoreMap, GresPart, Node, SelectUnit};
 
-use crate::cli::whatif::workload::Resources;
+use crate::workload::Resources;
 
 /// The number of nodes with one grain that are tried with their fewest CPUs.
 const RETRIES_MAX: u64 = 8;

@@ -1,17 +1,18 @@
-//! The errors of `cli::whatif`.
+//! The errors of `flurm whatif`.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use flurm_conf::InvalidConf;
 use flurm_model::CodecError;
 use flurm_store::StoreError;
 
 use super::RECORD_BYTES_MAX;
-use crate::conf_files::InvalidConf;
 
 /// Why a record of jobs cannot be read or replayed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum WhatifError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum WhatifError {
     #[error("invalid snapshot: {0}")]
     Snapshot(#[source] CodecError),
     #[error("log entry {0} is missing and not covered by a snapshot")]

@@ -9,7 +9,7 @@ use flurm_base::{JobId, Span, Time};
 use flurm_model::{
     Actor, Batch, BatchEnd, Cluster, ClusterAct, Config, FORMAT_VERSION, JobBase, JobSpec, Limit,
     Memory, NodeAllocation, NodeAllocationState, NodeConf, NodeFacts, NodeName, Operation,
-    PartitionConf, PartitionName, Reply, Settings, Size,
+    PartitionConf, PartitionName, Reply, Settings, Size, job_spec,
 };
 use flurm_sched::{Backlog, Policy, SampleSizes, Snapshot, plan};
 
@@ -68,7 +68,7 @@ fn idle(nodes: usize) -> Cluster {
 fn submit(cluster: &mut Cluster, batch: &Batch, tasks: u32, minutes: u32) {
     let memory = Some(Memory::PerCpu(1_000));
     let number = cluster.jobs_count();
-    let mut spec = JobSpec {
+    let mut spec = job_spec! {
         name: format!("simulation-{number}"),
         uid: 1_000,
         gid: 1_000,
@@ -82,7 +82,8 @@ fn submit(cluster: &mut Cluster, batch: &Batch, tasks: u32, minutes: u32) {
         batch: Some(Arc::new(batch.clone())),
         ..JobSpec::default()
     };
-    flurm_model::shape::request::resolve(&spec.requests, &mut spec.size).expect("the counts agree");
+    flurm_model::shape::request::resolve(&spec.requests, &mut spec.template.size)
+        .expect("the counts agree");
     let by = Actor { uid: 1_000, privileged: false };
     let submit = Operation::submit(None, by, Box::new(spec)).at(NOW);
     let reply = cluster.apply(&submit).reply;

@@ -11,7 +11,7 @@ use std::time::Instant;
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::{
     Hold, JobSpec, Limit, Memory, NodeName, PartitionConf, PartitionName, Reason, Select,
-    SelectUnit, Size,
+    SelectUnit, Size, job_spec,
 };
 use flurm_sched::{ExpectedRelease, JobView, Licenses, NodeView, PartitionView, Plan, Snapshot};
 
@@ -94,7 +94,7 @@ fn job(number: u32, rng: &mut Lcg) -> JobView {
         tasks_startable: 1,
         id: JobId(number),
         attempt: AttemptId(u64::from(number)),
-        spec: Arc::new(JobSpec { size, ..JobSpec::default() }),
+        spec: Arc::new(job_spec! { size, ..JobSpec::default() }),
         priority: 10_000_000 - number,
         priorities: Vec::new(),
         submit: NOW,

@@ -1,7 +1,7 @@
 //! `pack_by_end_time` on 16 nodes of 8 GPUs, with sizes and run times drawn from a trace.
 
 use flurm_base::{Rng, Span, Time};
-use flurm_model::{JobSpec, Limit, Size};
+use flurm_model::{JobSpec, Limit, Size, job_spec};
 use flurm_sched::{RecordedJob, measure};
 
 use crate::site::{Mode, Site};
@@ -66,7 +66,7 @@ fn draw(pairs: &[(u32, u32)], seed: u64, excess: f64) -> Vec<RecordedJob> {
         let size =
             Size { cpus_min: gpus, tasks: Some(gpus), nodes_max: Some(1), ..Size::default() };
         let time_limit = Some(Limit::Max(minutes as u32 + 1));
-        let mut spec = JobSpec { uid: 1_000, gid: 1_000, size, time_limit, ..JobSpec::default() };
+        let mut spec = job_spec! { uid: 1_000, gid: 1_000, size, time_limit, ..JobSpec::default() };
         spec.requests.tres_per_node = Some(format!("gres/gpu:{gpus}"));
         RecordedJob { arrived, started: None, ran: Span::secs(seconds.into()), spec }
     };

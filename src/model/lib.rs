@@ -95,13 +95,13 @@ pub use job::launch_failure::{FailedProlog, LOGIN_FAILURE};
 pub use job::prolog::prolog_flags;
 pub use job::requeue_delay::RequeueDelay;
 pub use job::spec::{
-    Batch, Display, JobSpec, MEMORY_SET, Mail, OpenMode, Requests, Sharing, Size, Streams, Warning,
-    cpus_with_memory,
+    Batch, Display, JobSpec, JobTemplate, MEMORY_SET, Mail, OpenMode, Requests, Sharing, Size,
+    Streams, Warning, cpus_with_memory,
 };
 pub use job::suspend::{StopCause, Suspension};
 pub use job::trial::Trial;
 pub use job::{
-    Allocation, EndCause, Hold, Job, JobBase, JobFlags, Launch, NodeAllocation,
+    Allocation, EndCause, Hold, Job, JobBase, JobFlags, JobRun, Launch, NodeAllocation,
     NodeAllocationState, SignalRequest,
 };
 pub use legacy::is_legacy_format;

@@ -117,7 +117,7 @@ fn every_sentinel_survives_a_round_trip() {
     let (counts, frequency) = changes.counts_and_frequency().unwrap();
     assert_eq!((changes.resets_accrual(), counts, frequency), (true, "2,4", Some("gpu:low")));
 
-    let mut spec = JobSpec { qos: Some("low".into()), ..JobSpec::default() };
+    let mut spec = crate::job_spec! { qos: Some("low".into()), ..JobSpec::default() };
     let kept = crate::job::details::KeptNodes { job: JobId(7), until: Time(1), nodes: "n1".into() };
     spec.requests.details.set_qos_list(Some("high,low".into()));
     spec.requests.details.set_kept_nodes(Some(kept.into()));

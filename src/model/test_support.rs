@@ -9,7 +9,7 @@ use crate::{
     Actor, Applied, Batch, BatchEnd, CLUSTER_VERSION_SHAPES, Cluster, ClusterAct, Command, Config,
     Event, FORMAT_VERSION, Job, JobChanges, JobSpec, Limit, Memory, NodeChanges, NodeConf,
     NodeFacts, NodeName, NodeStateChange, Operation, PartitionConf, PartitionName, Placement,
-    PriorityChange, Refusal, Reply, RequeueFlags, Settings, Size, Start, StepSpec,
+    PriorityChange, Refusal, Reply, RequeueFlags, Settings, Size, Start, StepSpec, job_spec,
 };
 
 pub(crate) const ROOT: Actor = Actor { uid: 0, privileged: true };
@@ -68,7 +68,7 @@ pub(crate) fn golden_config(count: u32) -> Config {
 /// A batch job of one CPU.
 pub(crate) fn spec() -> JobSpec {
     let batch = Batch { script: String::from("#!/bin/sh\ntrue\n"), ..Batch::default() };
-    JobSpec {
+    job_spec! {
         name: String::from("test"),
         uid: ALICE.uid,
         gid: 1000,

@@ -8,7 +8,7 @@ use flurm_model::shape::allocation::Rules;
 use flurm_model::shape::request::resolve;
 use flurm_model::{
     Cluster, ClusterAct, FORMAT_VERSION, Hold, JobSpec, Limit, Memory, NodeName, NodeRoom,
-    Operation, PartitionConf, PartitionName, Reason, Select, SelectUnit, Size,
+    Operation, PartitionConf, PartitionName, Reason, Select, SelectUnit, Size, job_spec,
 };
 
 use crate::{ExpectedRelease, JobView, NodeView, PartitionView, Plan, Snapshot};
@@ -130,7 +130,7 @@ pub(crate) fn add_job(
     // Without a memory request the job would take all memory of its nodes.
     let memory = Some(Memory::PerNode(1));
     let size = Size { tasks: Some(tasks), cpus_min: tasks, memory, ..Size::default() };
-    let mut spec = JobSpec { size, ..JobSpec::default() };
+    let mut spec = job_spec! { size, ..JobSpec::default() };
     let mut view = JobView {
         depends: None,
         tasks: 1,

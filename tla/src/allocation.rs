@@ -7,7 +7,7 @@ use flurm_base::{RequestKey, Span, Time};
 use flurm_model::{
     Actor, Command, Config, Job, JobChanges, JobSpec, Limit, Memory, NodeName, Operation,
     PartitionName, PreemptMode, PreemptType, Preemption, PriorityChange, Requests, Reservation,
-    Sharing, Size, Start,
+    Sharing, Size, Start, job_spec,
 };
 use flurm_sched::{Snapshot, plan};
 use tla_eval::{State, Value};
@@ -283,7 +283,7 @@ impl Bounds {
             reservation: invited.then(|| RESERVATION.into()),
             ..Requests::default()
         };
-        JobSpec {
+        job_spec! {
             user_name: invited.then(|| GUEST.into()),
             time_limit: Some(Limit::Max(if self.long.contains(&number) { 2 } else { 1 })),
             requests: requests.into(),

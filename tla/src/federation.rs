@@ -9,7 +9,7 @@ use flurm_base::{JobId, Span, Time};
 use flurm_model::{
     BatchEnd, Cluster, Command, FederationAct, Job, JobBase, JobBatch, JobFlags, JobSpec, Member,
     Memory, NodeName, Notice, Offered, Operation, Position, Reply, RequeueFlags, Size, Stage,
-    member_states,
+    job_spec, member_states,
 };
 use tla_eval::{State, Value};
 
@@ -148,7 +148,7 @@ impl Federation {
     }
 
     fn submit(&mut self) -> Result<JobId, String> {
-        let spec = Box::new(JobSpec {
+        let spec = Box::new(job_spec! {
             uid: USER.uid,
             batch: Some(std::sync::Arc::default()),
             size: Size { memory: Some(Memory::PerNode(1)), ..Size::default() },

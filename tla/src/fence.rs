@@ -7,7 +7,7 @@ use flurm_base::{AttemptId, JobId, RequestKey, Span, Time};
 use flurm_ctld::NodeLiveness;
 use flurm_model::{
     Actor, Command, FenceKind, JobSpec, Memory, Node, NodeBase, NodeChanges, NodeName,
-    NodeStateChange, Operation, Reply, RequeueFlags, ReturnToService, Size,
+    NodeStateChange, Operation, Reply, RequeueFlags, ReturnToService, Size, job_spec,
 };
 use flurm_node::ledger::{Ledger, Phase};
 use tla_eval::{State, Value};
@@ -121,7 +121,7 @@ impl Fence {
                 nodes_min: bounds.width,
                 ..Size::default()
             };
-            let spec = Box::new(JobSpec {
+            let spec = Box::new(job_spec! {
                 uid: USER.uid,
                 batch: Some(std::sync::Arc::default()),
                 size,

@@ -3,6 +3,7 @@
 use flurm_base::{RequestKey, Span};
 use flurm_model::{
     Command, JobBase, JobChanges, JobSpec, Memory, Operation, PriorityChange, RequeueFlags, Size,
+    job_spec,
 };
 use tla_eval::{State, Value};
 
@@ -87,7 +88,7 @@ impl JobLife {
 
     fn submission(&self) -> JobSpec {
         let size = Size { memory: Some(Memory::PerNode(1)), ..Size::default() };
-        JobSpec {
+        job_spec! {
             uid: USER.uid,
             batch: Some(std::sync::Arc::default()),
             size,

@@ -134,7 +134,9 @@ impl<'a> Visibility<'a> {
 #[cfg(test)]
 mod tests {
     use flurm_base::Time;
-    use flurm_model::{Actor, Config, JobSpec, Operation, PartitionConf, PartitionName, Settings};
+    use flurm_model::{
+        Actor, Config, JobSpec, Operation, PartitionConf, PartitionName, Settings, job_spec,
+    };
     use flurm_wire::Message;
     use flurm_wire::messages::{JobInfoRequest, JobStateRequest, JobUserInfoRequest};
 
@@ -165,7 +167,7 @@ mod tests {
         cluster.apply(&Operation::configure(Box::new(config)).at(at));
         for (uid, partition) in [(ALICE, "open"), (BOB, "open"), (BOB, "cellar")] {
             let partitions = vec![PartitionName::from(partition)];
-            let spec = Box::new(JobSpec { uid, partitions, ..JobSpec::default() });
+            let spec = Box::new(job_spec! { uid, partitions, ..JobSpec::default() });
             let by = Actor { uid, privileged: false };
             cluster.apply(&Operation::submit(None, by, spec).at(at));
         }

@@ -2,7 +2,7 @@
 
 use flurm_base::Time;
 use flurm_conf::{Conf, FlurmConf};
-use flurm_model::{Actor, Cluster, Config, JobSpec, Operation, PartitionName};
+use flurm_model::{Actor, Cluster, Config, JobSpec, Operation, PartitionName, job_spec};
 
 use super::*;
 
@@ -68,7 +68,7 @@ fn fields_without_a_key_and_order_are_reported() {
 fn job_of_a_removed_partition_is_held() {
     let mut cluster = cluster(&[&format!("{NODES}PartitionName=old Nodes=n1\n")]);
     let partitions = vec![PartitionName::from("old")];
-    let spec = Box::new(JobSpec { uid: 7, partitions, ..JobSpec::default() });
+    let spec = Box::new(job_spec! { uid: 7, partitions, ..JobSpec::default() });
     cluster.apply(&Operation::submit(None, Actor { uid: 7, privileged: false }, spec).at(AT));
     let preview = Preview::of(&cluster, config(NODES), AT).unwrap();
     let reason = "partition old was removed".to_owned();

@@ -2,7 +2,7 @@
 
 use flurm_conf::FlurmConf;
 use flurm_model::{
-    Batch, GresFound, JobBase, JobSpec, LimitUsage, Operation, Order, Reply, list_found,
+    Batch, GresFound, JobBase, JobSpec, LimitUsage, Operation, Order, Reply, job_spec, list_found,
 };
 
 use super::*;
@@ -75,7 +75,7 @@ impl Fixture {
     fn submit(&mut self, gpus: u32, change: impl FnOnce(&mut JobSpec)) -> JobId {
         let batch = Some(std::sync::Arc::new(Batch::default()));
         let mut spec =
-            JobSpec { uid: 7, user_name: Some("ann".into()), batch, ..JobSpec::default() };
+            job_spec! { uid: 7, user_name: Some("ann".into()), batch, ..JobSpec::default() };
         spec.requests.tres_per_node = Some(format!("gres/gpu:{gpus}"));
         change(&mut spec);
         let command = Operation::submit(None, ROOT, Box::new(spec)).at(self.now());

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use flurm_model::{Cluster, Constraint, EXTRA_TERMS_MAX, Errno, ExtraConstraint, JobSpec};
+use flurm_model::{
+    Cluster, Constraint, EXTRA_TERMS_MAX, Errno, ExtraConstraint, JobSpec, job_spec,
+};
 
 use crate::refused::Refused;
 
@@ -77,7 +79,7 @@ pub(crate) fn check(
 pub(crate) fn as_validated<'s>(cluster: &Cluster, spec: &'s JobSpec) -> Cow<'s, JobSpec> {
     let must_fit = validates_prefer(cluster) && !cluster.predates_limits();
     match spec.requests.prefer.as_ref().filter(|_| must_fit) {
-        Some(prefer) => Cow::Owned(JobSpec { features: Some(prefer.clone()), ..spec.clone() }),
+        Some(prefer) => Cow::Owned(job_spec! { features: Some(prefer.clone()), ..spec.clone() }),
         None => Cow::Borrowed(spec),
     }
 }

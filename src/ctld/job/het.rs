@@ -156,10 +156,10 @@ impl ViewContext<'_> {
     /// Like [`Self::allocations`], but reports all components as pending.
     pub fn waiting_allocations(&self, leader: &Job) -> AllocationList {
         let ids = self.cluster.components(leader);
-        let jobs = ids.iter().filter_map(|id| self.cluster.job(*id)).map(|job| Job {
-            base: flurm_model::JobBase::Pending,
-            allocation: None,
-            ..job.clone()
+        let jobs = ids.iter().filter_map(|id| self.cluster.job(*id)).cloned().map(|mut job| {
+            job.base = flurm_model::JobBase::Pending;
+            job.allocation = None;
+            job
         });
         AllocationList { components: jobs.map(|job| self.allocation(&job)).collect() }
     }

@@ -13,8 +13,8 @@ pub(crate) use flurm_base::slurm::NICE_OFFSET;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::request::{self};
 use flurm_model::{
-    ArrayRequest, Batch, Errno, JobSpec, Limit, Mail, Memory, NodeName, OpenMode, PartitionName,
-    Requests, Sharing, Size, Streams, TaskSet, Warning,
+    ArrayRequest, Batch, Errno, JobSpec, JobTemplate, Limit, Mail, Memory, NodeName, OpenMode,
+    PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
 };
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
@@ -106,9 +106,7 @@ fn job(
     requests.are_nodes_candidates = names_candidates(desc, submitter, &nodes_required);
     bound_nodes_by_tasks(desc, submitter, &mut size);
     request::resolve(&requests, &mut size)?;
-    let spec = JobSpec {
-        name: desc.name.as_deref().unwrap_or_default().to_owned(),
-        uid,
+    let template = JobTemplate {
         gid,
         user_name: submitter.user_name.clone(),
         groups: submitter.groups.clone(),
@@ -119,9 +117,6 @@ fn job(
         comment: text(&desc.comment),
         admin_comment: text(&desc.admin_comment)
             .filter(|_| submitter.level >= Level::Administrator),
-        work_dir: text(&desc.work_dir).unwrap_or_else(|| "/".into()),
-        streams: streams(desc).into(),
-        batch,
         size,
         time_limit: limit(desc.time_limit),
         time_min: number(desc.time_min),
@@ -138,20 +133,28 @@ fn job(
         requeue: flag(desc.requeue),
         kill_on_node_fail: flag(desc.kill_on_node_fail).unwrap_or(true),
         kill_on_invalid_dependency: kills_on_invalid_dependency(desc),
-        mail: Mail { types: count(desc.mail_type).unwrap_or(0), user: text(&desc.mail_user) }
-            .into(),
         warning: warning(desc),
         reboot: reboots(desc, submitter)?,
         wait_all_nodes: flag(desc.wait_all_nodes),
         // As in Slurm, arrays ignore `--immediate`.
         immediate: desc.immediate == 1 && text(&desc.array_inx).is_none(),
-        requests: requests.into(),
         submit_host: text(&desc.alloc_node).or_else(|| submit_host(desc)),
-        submit_line: text(&desc.submit_line),
-        alloc_sid: number(desc.alloc_sid).unwrap_or(0),
         client_release: submitter.client_release,
         array: array(desc, submitter.array_size_max)?.map(Box::new),
         cron: None,
+    };
+    let spec = JobSpec {
+        name: desc.name.as_deref().unwrap_or_default().to_owned(),
+        uid,
+        work_dir: text(&desc.work_dir).unwrap_or_else(|| "/".into()),
+        streams: streams(desc).into(),
+        batch,
+        mail: Mail { types: count(desc.mail_type).unwrap_or(0), user: text(&desc.mail_user) }
+            .into(),
+        requests: requests.into(),
+        submit_line: text(&desc.submit_line),
+        alloc_sid: number(desc.alloc_sid).unwrap_or(0),
+        template: template.into(),
     };
     with_known_gres(spec, submitter.gres_types)
 }

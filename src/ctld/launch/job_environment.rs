@@ -34,7 +34,9 @@ impl ViewContext<'_> {
             JobProgram::Prolog => (None, "prolog_slurmctld"),
             JobProgram::Epilog => (Some(status), "epilog_slurmctld"),
         };
-        let mut environment = self.job_environment(&Job { restarts, ..job.clone() }, ended);
+        let mut job = job.clone();
+        job.restarts = restarts;
+        let mut environment = self.job_environment(&job, ended);
         environment.push(format!("SLURM_SCRIPT_CONTEXT={context}"));
         Some(environment)
     }

@@ -1,7 +1,9 @@
 //! Tests of the cache's invalidation and eviction. `tests/extremes` compares the bytes at random.
 
 use flurm_base::{JobId, Span};
-use flurm_model::{Actor, Config, JobSpec, Multifactor, Operation, PartitionConf, Settings};
+use flurm_model::{
+    Actor, Config, JobSpec, Multifactor, Operation, PartitionConf, Settings, job_spec,
+};
 use flurm_wire::messages::{JobInfoRequest, JobUserInfoRequest};
 
 use super::*;
@@ -76,7 +78,7 @@ fn listings_share_records() {
 fn a_record_is_encoded_again_when_an_input_changes() {
     let mut site = Site::new(None);
     site.list_all();
-    site.submit(JobSpec { begin: Some(START + Span::secs(60)), ..JobSpec::default() });
+    site.submit(job_spec! { begin: Some(START + Span::secs(60)), ..JobSpec::default() });
     assert_eq!([site.list_all(), site.list_all()], [1, 0]);
     site.now = START + Span::secs(61);
     assert_eq!([site.list_all(), site.list_all()], [1, 0]);

@@ -8,7 +8,7 @@ use super::accrual::Change;
 use crate::test_support::{Fixture, ROOT, config, spec};
 use crate::{
     Accounting, Actor, ArrayRequest, AssociationSource, Cluster, Command, Config, Errno, Job,
-    JobBase, JobChanges, JobSpec, Limit, Operation, Reason, Reply, TaskSet, enforce,
+    JobBase, JobChanges, JobSpec, Limit, Operation, Reason, Reply, TaskSet, enforce, job_spec,
 };
 
 const ALICE: u32 = 1000;
@@ -49,7 +49,7 @@ fn only(owner: usize, limit: &str) -> SiteLimits {
 
 fn job(uid: u32, account: &str, qos: &str) -> JobSpec {
     let (account, qos) = (Some(account.to_owned()), Some(qos.to_owned()));
-    JobSpec { uid, account, qos, time_limit: Some(Limit::Max(5)), ..spec() }
+    job_spec! { uid, account, qos, time_limit: Some(Limit::Max(5)), ..spec() }
 }
 
 fn submission(fixture: &Fixture, spec: JobSpec) -> Command {

@@ -8,8 +8,8 @@ use flurm_conf::associations::{Associations, parse};
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Accounting, Amounts, AssociationAct, AssociationChanges, AssociationSource, Config,
-    EnforcePartLimits, Errno, FORMAT_VERSION, JobBase, JobChanges, JobSpec, Limit, LimitUsage,
-    Multifactor, Operation, Reason, Reply, enforce,
+    EnforcePartLimits, Errno, FORMAT_VERSION, JobBase, JobChanges, Limit, LimitUsage, Multifactor,
+    Operation, Reason, Reply, enforce, job_spec,
 };
 
 const ENFORCED: u16 = enforce::ASSOCIATIONS | enforce::LIMITS | enforce::QOS;
@@ -69,7 +69,7 @@ fn wall_s(fixture: &Fixture, account: &str, user: &str) -> f64 {
 }
 
 fn limit_reached(fixture: &Fixture, cpus: u32, minutes: u32) -> Option<Reason> {
-    let mut spec = JobSpec { qos: Some("q".into()), account: Some("a".into()), ..spec() };
+    let mut spec = job_spec! { qos: Some("q".into()), account: Some("a".into()), ..spec() };
     spec.size.cpus_min = cpus;
     let usage = LimitUsage::new(&fixture.cluster, fixture.now);
     usage.refuses(&spec, &"main".into(), Amounts::asked(&spec), Limit::Max(minutes))
@@ -284,7 +284,7 @@ fn a_job_without_a_time_limit_gets_the_minutes_that_it_may_use() {
     config.partitions[0].time_default = None;
     let mut fixture =
         stored_with(config, &one_user("MaxTRESMins=cpu=5", "Flags=DenyOnLimit:MaxTRESMins=cpu=30"));
-    let mut spec = JobSpec { time_limit: None, ..spec() };
+    let mut spec = job_spec! { time_limit: None, ..spec() };
     spec.size.cpus_min = 4;
     let job = fixture.try_submit(spec).expect("a shorter limit fits");
     assert_eq!(fixture.job(job).time_limit, Limit::Max(7));
@@ -295,7 +295,7 @@ fn flags_exempt_from_partition_limits() {
     let mut config = from_storage();
     config.settings.enforce_part_limits = EnforcePartLimits::All;
     (config.partitions[0].time_max, config.partitions[0].nodes_min) = (Limit::Max(5), 2);
-    let mut spec = JobSpec { time_limit: Some(Limit::Max(10)), ..spec() };
+    let mut spec = job_spec! { time_limit: Some(Limit::Max(10)), ..spec() };
     spec.size.nodes_max = Some(1);
     for (flags, errno) in [
         ("PartitionMinNodes", Errno::InvalidTimeLimit),

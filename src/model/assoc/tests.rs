@@ -8,7 +8,7 @@ use flurm_conf::associations::{AdminLevel, Associations, parse};
 use crate::assoc::usage::{Rates, Usage};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
-    Accounting, Actor, Amounts, Errno, FairShare, JobSpec, Multifactor, Operation, enforce,
+    Accounting, Actor, Amounts, Errno, FairShare, Multifactor, Operation, enforce, job_spec,
     priority_flags, standings,
 };
 
@@ -57,7 +57,7 @@ fn of(fixture: &Fixture, account: &str, user: &str) -> FairShare {
 
 fn submits(fixture: &mut Fixture, by: Actor, account: Option<&str>, qos: Option<&str>) -> JobId {
     let (account, qos) = (account.map(str::to_owned), qos.map(str::to_owned));
-    let spec = JobSpec { uid: by.uid, account, qos, ..spec() };
+    let spec = job_spec! { uid: by.uid, account, qos, ..spec() };
     fixture.submit_with(None, by, spec).expect("accepted")
 }
 
@@ -80,7 +80,7 @@ fn a_job_gets_its_users_default_account() {
     assert_eq!(fixture.job(second).spec.qos.as_deref(), Some("normal"));
     let refused = |fixture: &mut Fixture, by: Actor, account: Option<&str>, qos: Option<&str>| {
         let (account, qos) = (account.map(str::to_owned), qos.map(str::to_owned));
-        let spec = JobSpec { uid: by.uid, account, qos, ..spec() };
+        let spec = job_spec! { uid: by.uid, account, qos, ..spec() };
         fixture.submit_with(None, by, spec).expect_err("refused").errno
     };
     assert_eq!(refused(&mut fixture, ALICE, Some("b"), None), Errno::InvalidAccount);

@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use flurm_base::JobId;
 
 use crate::assoc::limits::Occasion;
-use crate::{Actor, CLUSTER_VERSION_DETAILS, Cluster, Errno, Job, JobChanges, JobSpec, Refusal};
+use crate::{
+    Actor, CLUSTER_VERSION_DETAILS, Cluster, Errno, Job, JobChanges, JobSpec, Refusal, job_spec,
+};
 
 impl Cluster {
     /// Validates an update against associations, QOS and their limits
@@ -40,7 +42,7 @@ impl Cluster {
                 &partitions,
                 by.privileged || changes.qos.is_none(),
             )?;
-            let spec = JobSpec { partitions, ..spec };
+            let spec = job_spec! { partitions, ..spec };
             if !by.privileged {
                 self.check_reservation(&spec)?;
             }
@@ -77,7 +79,7 @@ impl Cluster {
         // Slurm checks the CPU count only if the update has one.
         let mut spec = spec.clone();
         spec.size.cpus_min = if changes.cpus.is_some() { spec.size.cpus_min } else { 1 };
-        spec.size.nodes_max.get_or_insert(spec.size.nodes_min);
+        spec.size.nodes_max = spec.size.nodes_max.or(Some(spec.size.nodes_min));
         self.check_partitions(&spec, by.uid)
     }
 }

@@ -139,7 +139,7 @@ mod tests {
 
     use super::*;
     use crate::test_support::{ALICE, Fixture, spec};
-    use crate::{ClusterAct, Operation};
+    use crate::{ClusterAct, Operation, job_spec};
 
     /// Group `n` is named `gn`, and the partition allows `g1` and `g2`.
     fn membership() -> impl Strategy<Value = Option<Membership>> {
@@ -156,7 +156,7 @@ mod tests {
             history in prop::collection::vec(membership(), 1..6),
         ) {
             let mut fixture = Fixture::new(1);
-            let id = fixture.submit_with(None, ALICE, JobSpec { gid: 3, groups: vec![3], ..spec() });
+            let id = fixture.submit_with(None, ALICE, job_spec! { gid: 3, groups: vec![3], ..spec() });
             let (id, at) = (id.unwrap(), fixture.now);
             let mut conf = (*fixture.cluster.partitions().next().unwrap().conf).clone();
             conf.allow_groups = vec!["g1".into(), "g2".into()];

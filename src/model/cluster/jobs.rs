@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cluster::pool::{Pool, PoolLoader};
 use crate::packing::Texts;
-use crate::{Job, JobSpec};
+use crate::{Job, JobRun, JobSpec};
 
 /// Jobs by ID. Serialized as a map.
 #[derive(Clone, Default)]
@@ -40,12 +40,14 @@ impl Jobs {
         self.records.get_mut(id).map(Arc::make_mut)
     }
 
-    /// Deduplicates the spec of a job that had the spec `before`.
+    /// Deduplicates the parts of a job that had the spec `before`.
     pub(crate) fn reshare(&mut self, id: &JobId, before: &Arc<JobSpec>) {
-        let job = self.records.get_mut(id).filter(|job| !Arc::ptr_eq(&job.spec, before));
-        let Some(job) = job.map(Arc::make_mut) else { return };
-        job.spec = self.pool.acquire(Arc::clone(&job.spec));
-        self.pool.release(before);
+        let Some(job) = self.records.get_mut(id).map(Arc::make_mut) else { return };
+        job.run = JobRun::share(job.run.clone());
+        if !Arc::ptr_eq(&job.spec, before) {
+            job.spec = self.pool.acquire(Arc::clone(&job.spec));
+            self.pool.release(before);
+        }
     }
 
     pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &Job> {
@@ -85,7 +87,7 @@ impl Jobs {
 
     /// Inserts a job and returns the previous one with the same ID.
     pub(crate) fn insert(&mut self, mut job: Job) -> Option<Arc<Job>> {
-        job.spec = self.pool.acquire(job.spec);
+        (job.spec, job.run) = (self.pool.acquire(job.spec), JobRun::share(job.run));
         self.records.insert(job.id, Arc::new(job)).inspect(|old| self.pool.release(&old.spec))
     }
 

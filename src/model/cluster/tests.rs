@@ -16,7 +16,7 @@ use crate::{
     NodeAllocationState, NodeChanges, NodeFacts, NodeName, NodeStateChange, Operation, Order,
     OverSubscribe, PartitionName, Placement, PowerStep, PreemptMode, PreemptType, Preemption,
     PriorityChange, ProgramRules, Reason, Reply, Requests, RequeueFlags, ReturnToService, Size,
-    Start, StepSpec, Trigger, TriggerAct, Warning, Watched,
+    Start, StepSpec, Trigger, TriggerAct, Warning, Watched, job_spec,
 };
 
 const NODES: u32 = 3;
@@ -81,7 +81,7 @@ impl Step {
             before_s: 3_000,
             flags: u16::from(self.node % 2),
         });
-        JobSpec {
+        job_spec! {
             size,
             partitions,
             batch,

@@ -5,6 +5,7 @@
 //! of `apply` changes. Append new variants and fields, and mark a new field with [`since`] and
 //! [`before`], so that it is not written until the cluster version has reached it.
 
+mod split;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +13,8 @@ use flurm_base::codec;
 pub(crate) use flurm_base::codec::{before, since};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+pub(crate) use self::split::split_record;
 
 /// The newest format, and so the highest cluster version, of this release.
 pub const FORMAT_VERSION: u8 = 28;

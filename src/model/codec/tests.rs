@@ -14,6 +14,7 @@ use crate::{
     ClusterAct, CodecError, Command, DownCause, FORMAT_VERSION, JobChanges, JobSpec, Limit,
     NodeChanges, NodeStateChange, Operation, PartitionName, Placement, PowerProgram, PowerStep,
     PriorityChange, Reason, Reply, RequeueFlags, SiteFactorAct, Start, StepSpec, TaskAct, TaskSet,
+    job_spec,
 };
 
 /// Golden files, oldest first; the last is the current format.
@@ -174,7 +175,7 @@ fn suspensions(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, C
 fn arrays(at: Time) -> Vec<(&'static str, Command)> {
     let tasks = TaskSet::parse("1-7:2,20", 1001).expect("a good list");
     let array = Some(ArrayRequest { tasks: tasks.clone(), running_max: Some(2), step: 2 });
-    let spec = Box::new(JobSpec { array: array.map(Box::new), ..spec() });
+    let spec = Box::new(job_spec! { array: array.map(Box::new), ..spec() });
     let act = TaskAct::Kill { signal: 9, flags: 0 };
     let (by, array) = (ALICE, JobId(7));
     vec![

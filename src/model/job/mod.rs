@@ -241,9 +241,10 @@ impl Allocation {
 }
 
 /// Whether the batch step has been started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Launch {
     /// Nothing to launch: not running, or an allocation without script.
+    #[default]
     None,
     /// The launch is retried until the batch host confirms it.
     Needed {
@@ -294,118 +295,135 @@ pub enum EndCause {
     Preempted,
 }
 
-/// The state of a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Job {
-    /// Job ID.
-    pub id: JobId,
-    /// The current attempt; a requeue starts a new one.
-    pub attempt: AttemptId,
-    /// The request, including later updates.
-    pub spec: Arc<JobSpec>,
-    /// Base state.
-    pub base: JobBase,
-    /// State flags.
-    pub flags: JobFlags,
-    /// Why it is pending, or how it ended.
-    pub reason: Reason,
-    /// Description of the reason; may be empty.
-    pub reason_text: String,
-    /// Scheduling priority; 0 while held.
-    pub priority: u32,
-    /// An operator set the priority explicitly, so it is not recalculated.
-    pub priority_fixed: bool,
-    /// The hold on the job, if any.
-    pub hold: Hold,
-    /// The partition it runs or ran in; while pending, the first one requested.
-    pub partition: PartitionName,
-    /// All partitions it may start in. Never empty.
-    pub partitions: Vec<PartitionName>,
-    /// Effective time limit in minutes.
-    pub time_limit: Limit,
-    /// An operator set the time limit, so partition limits do not apply.
-    pub time_limit_fixed: bool,
-    /// When it was submitted.
-    pub submit: Time,
-    /// `EligibleTime`; `None` while a hold or a dependency blocks the job.
-    pub eligible: Option<Time>,
-    /// When it began to accrue age priority.
-    pub accrue: Option<Time>,
-    /// When the current attempt started.
-    pub start: Option<Time>,
-    /// When the current attempt ended.
-    pub end: Option<Time>,
-    /// When it was last suspended or resumed.
-    pub suspend: Option<Time>,
-    /// When it was selected for preemption.
-    pub preempt: Option<Time>,
-    /// When the scheduler last started it or changed its reason.
-    pub last_sched: Option<Time>,
-    /// The current attempt's allocation; kept for display after the job ends.
-    pub allocation: Option<Box<Allocation>>,
-    /// Whether the batch step has been started.
-    pub launch: Launch,
-    /// Why the attempt is being terminated; `None` until then.
-    pub end_cause: Option<EndCause>,
-    /// Wait status of the batch script.
-    pub exit_status: u32,
-    /// Highest wait status of its steps.
-    pub derived_exit_status: u32,
-    /// Times it was requeued.
-    pub restarts: u16,
-    /// Launch failures in a row; too many of them hold the job.
-    pub launch_failures: u16,
-    /// UID of the user who cancelled it.
-    pub ended_by: Option<u32>,
-    /// The `--signal` warning was sent to the current attempt.
-    pub warned: bool,
-    /// Node whose failure ended or requeued it.
-    pub failed_node: Option<NodeName>,
-    /// Signals not yet delivered.
-    pub signals: Vec<SignalRequest>,
-    /// Sequence number of the next signal.
-    pub signal_next: u32,
-    /// The array it belongs to.
-    #[serde(deserialize_with = "crate::codec::since::<2, _, _>")]
-    pub array: Option<Box<JobArray>>,
-    /// Its dependencies; `None` once satisfied.
-    #[serde(deserialize_with = "crate::codec::since::<3, _, _>")]
-    pub depends: Option<Box<Dependencies>>,
-    /// Set if the current attempt has ever been suspended.
-    #[serde(deserialize_with = "crate::codec::since::<6, _, _>")]
-    pub suspension: Option<Box<Suspension>>,
-    /// Licenses allocated to the current attempt; kept for display after the job ends.
-    #[serde(deserialize_with = "crate::codec::since::<8, _, _>")]
-    pub licenses: Vec<(String, u32)>,
-    /// Set during the preemption grace time.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub preempt_grace: Option<PreemptGrace>,
-    /// The hetjob it belongs to.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub het: Option<Box<crate::Het>>,
-    /// Mail not yet sent.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub pending_mail: Vec<crate::MailEvent>,
-    /// Time limit thresholds already reported for the current attempt, as [`crate::mail_types`]
-    /// bits.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub time_limit_mail_sent: u16,
-    /// Its burst buffer.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub burst: Option<Box<crate::Burst>>,
-    /// Outstanding `PrologSlurmctld` and `EpilogSlurmctld` runs.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub programs: crate::ProgramsDue,
-    /// Nodes whose prolog has not finished for the current attempt.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub unready: Vec<NodeName>,
-    /// When the current attempt must end because its reservation has ended.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub leaves_by: Option<Time>,
-    /// When it last shrank.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub resized: Option<Time>,
+crate::codec::split_record! {
+    /// The state of a job.
+    pub struct Job;
+    /// The fields of a [`Job`] that stay empty until it starts, or that few jobs use.
+    pub run: JobRun;
+
+    own {
+        /// Job ID.
+        pub id: JobId,
+        /// The current attempt; a requeue starts a new one.
+        pub attempt: AttemptId,
+        /// The request, including later updates.
+        pub spec: Arc<JobSpec>,
+        /// Base state.
+        pub base: JobBase,
+        /// State flags.
+        pub flags: JobFlags,
+        /// Why it is pending, or how it ended.
+        pub reason: Reason,
+        /// Description of the reason; may be empty.
+        pub reason_text: String,
+        /// Scheduling priority; 0 while held.
+        pub priority: u32,
+        /// An operator set the priority explicitly, so it is not recalculated.
+        pub priority_fixed: bool,
+        /// The hold on the job, if any.
+        pub hold: Hold,
+        /// The partition it runs or ran in; while pending, the first one requested.
+        pub partition: PartitionName,
+        /// All partitions it may start in. Never empty.
+        pub partitions: Vec<PartitionName>,
+        /// Effective time limit in minutes.
+        pub time_limit: Limit,
+        /// An operator set the time limit, so partition limits do not apply.
+        pub time_limit_fixed: bool,
+        /// When it was submitted.
+        pub submit: Time,
+        /// `EligibleTime`; `None` while a hold or a dependency blocks the job.
+        pub eligible: Option<Time>,
+        /// When it began to accrue age priority.
+        pub accrue: Option<Time>,
+    }
+    shared {
+        /// When the current attempt started.
+        pub start: Option<Time>,
+        /// When the current attempt ended.
+        pub end: Option<Time>,
+        /// When it was last suspended or resumed.
+        pub suspend: Option<Time>,
+        /// When it was selected for preemption.
+        pub preempt: Option<Time>,
+    }
+    own {
+        /// When the scheduler last started it or changed its reason.
+        pub last_sched: Option<Time>,
+    }
+    shared {
+        /// The current attempt's allocation; kept for display after the job ends.
+        pub allocation: Option<Box<Allocation>>,
+        /// Whether the batch step has been started.
+        pub launch: Launch,
+        /// Why the attempt is being terminated; `None` until then.
+        pub end_cause: Option<EndCause>,
+        /// Wait status of the batch script.
+        pub exit_status: u32,
+        /// Highest wait status of its steps.
+        pub derived_exit_status: u32,
+        /// Times it was requeued.
+        pub restarts: u16,
+        /// Launch failures in a row; too many of them hold the job.
+        pub launch_failures: u16,
+        /// UID of the user who cancelled it.
+        pub ended_by: Option<u32>,
+        /// The `--signal` warning was sent to the current attempt.
+        pub warned: bool,
+        /// Node whose failure ended or requeued it.
+        pub failed_node: Option<NodeName>,
+        /// Signals not yet delivered.
+        pub signals: Vec<SignalRequest>,
+        /// Sequence number of the next signal.
+        pub signal_next: u32,
+    }
+    own {
+        /// The array it belongs to.
+        #[serde(deserialize_with = "crate::codec::since::<2, _, _>")]
+        pub array: Option<Box<JobArray>>,
+        /// Its dependencies; `None` once satisfied.
+        #[serde(deserialize_with = "crate::codec::since::<3, _, _>")]
+        pub depends: Option<Box<Dependencies>>,
+    }
+    shared {
+        /// Set if the current attempt has ever been suspended.
+        #[serde(deserialize_with = "crate::codec::since::<6, _, _>")]
+        pub suspension: Option<Box<Suspension>>,
+        /// Licenses allocated to the current attempt; kept for display after the job ends.
+        #[serde(deserialize_with = "crate::codec::since::<8, _, _>")]
+        pub licenses: Vec<(String, u32)>,
+        /// Set during the preemption grace time.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub preempt_grace: Option<PreemptGrace>,
+        /// The hetjob it belongs to.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub het: Option<Box<crate::Het>>,
+        /// Mail not yet sent.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub pending_mail: Vec<crate::MailEvent>,
+        /// Time limit thresholds already reported for the current attempt, as [`crate::mail_types`]
+        /// bits.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub time_limit_mail_sent: u16,
+        /// Its burst buffer.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub burst: Option<Box<crate::Burst>>,
+        /// Outstanding `PrologSlurmctld` and `EpilogSlurmctld` runs.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub programs: crate::ProgramsDue,
+        /// Nodes whose prolog has not finished for the current attempt.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub unready: Vec<NodeName>,
+        /// When the current attempt must end because its reservation has ended.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub leaves_by: Option<Time>,
+        /// When it last shrank.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub resized: Option<Time>,
+    }
 }
+
+const _: () = assert!(size_of::<Job>() <= 192);
 
 impl Job {
     /// The request, copied first if other jobs or versions of the state share it.

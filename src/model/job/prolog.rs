@@ -132,7 +132,7 @@ impl Cluster {
 mod tests {
     use super::*;
     use crate::test_support::{Fixture, config, name, spec};
-    use crate::{JobSpec, Operation, SettingDetails, Size};
+    use crate::{JobSpec, Operation, SettingDetails, Size, job_spec};
 
     fn fixture(flags: u16) -> Fixture {
         let mut fixture = Fixture::new(2);
@@ -144,7 +144,7 @@ mod tests {
 
     fn submits(fixture: &mut Fixture) -> JobId {
         let size = Size { nodes_min: 2, ..spec().size };
-        fixture.try_submit(JobSpec { size, ..spec() }).unwrap()
+        fixture.try_submit(job_spec! { size, ..spec() }).unwrap()
     }
 
     fn ready(fixture: &mut Fixture, job: JobId, node: &str, errno: u32) -> Reply {
@@ -245,7 +245,7 @@ mod tests {
             [(flags::ALLOC, "Cancelled"), (flags::ALLOC | flags::FORCE_REQUEUE, "Pending")]
         {
             let mut fixture = fixture(flags);
-            let job = fixture.try_submit(JobSpec { requeue: Some(false), ..spec() }).unwrap();
+            let job = fixture.try_submit(job_spec! { requeue: Some(false), ..spec() }).unwrap();
             fixture.starts(job, &["n1"]);
             ready(&mut fixture, job, "n1", 4022);
             fixture.epilog(job, "n1");

@@ -371,92 +371,118 @@ const KILL_JOB_RESV: u16 = 1 << 8;
 /// Bit in `Requests::bitflags`: memory was requested explicitly (slurm.h, `JOB_MEM_SET`).
 pub const MEMORY_SET: u64 = flurm_base::slurm::job_flags::MEMORY_SET;
 
-/// A job request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct JobSpec {
-    /// `--job-name`.
-    pub name: String,
-    /// The user the job runs as.
-    pub uid: u32,
-    /// The user's group.
-    pub gid: u32,
-    /// The user's name, where the submitter or the controller knew it.
-    pub user_name: Option<String>,
-    /// Supplementary groups, where known.
-    pub groups: Vec<u32>,
-    /// `--account`.
-    pub account: Option<String>,
-    /// `--partition`, in the order given; empty asks for the default one.
-    pub partitions: Vec<PartitionName>,
-    /// `--qos`.
-    pub qos: Option<String>,
-    /// `--comment`.
-    pub comment: Option<String>,
-    /// `AdminComment`.
-    pub admin_comment: Option<String>,
-    /// `--chdir`.
-    pub work_dir: String,
-    /// Input and output files.
-    pub streams: Shared<Streams>,
-    /// The batch script; `None` for an allocation without one.
-    pub batch: Option<Arc<Batch>>,
-    /// Resources needed.
-    pub size: Size,
-    /// `--time` in minutes; `None` takes the partition's default.
-    pub time_limit: Option<Limit>,
-    /// `--time-min` in minutes.
-    pub time_min: Option<u32>,
-    /// Priority asked for; `Some(0)` submits held.
-    pub priority: Option<u32>,
-    /// `--nice`; positive lowers the priority.
-    pub nice: i32,
-    /// `--begin`.
-    pub begin: Option<Time>,
-    /// `--deadline`.
-    pub deadline: Option<Time>,
-    /// `--nodelist`, expanded.
-    pub nodes_required: Vec<NodeName>,
-    /// `--exclude`, expanded.
-    pub nodes_excluded: Vec<NodeName>,
-    /// `--constraint` as written; [`crate::Constraint`] reads it.
-    pub features: Option<String>,
-    /// `--exclusive`, `--oversubscribe`; `None` uses the partition's setting.
-    pub sharing: Option<Sharing>,
-    /// `--contiguous`.
-    pub contiguous: bool,
-    /// `--requeue`, `--no-requeue`; `None` takes `JobRequeue`.
-    pub requeue: Option<bool>,
-    /// End the job when one of its nodes fails; `--no-kill` clears it.
-    pub kill_on_node_fail: bool,
-    /// `--kill-on-invalid-dep`.
-    pub kill_on_invalid_dependency: Option<bool>,
-    /// Mail to send.
-    pub mail: Shared<Mail>,
-    /// `--signal`.
-    pub warning: Option<Warning>,
-    /// `--reboot`.
-    pub reboot: bool,
-    /// `--wait-all-nodes`.
-    pub wait_all_nodes: Option<bool>,
-    /// Start at once or refuse: `--immediate`.
-    pub immediate: bool,
-    /// Requests kept as written.
-    pub requests: Shared<Requests>,
-    /// Where the submission came from.
-    pub submit_host: Option<String>,
-    /// The command line that submitted.
-    pub submit_line: Option<String>,
-    /// Session id of the submitting shell.
-    pub alloc_sid: u32,
-    /// Slurm release of the submitting client, as its protocol number.
-    pub client_release: u16,
-    /// `--array`.
-    #[serde(deserialize_with = "crate::codec::since::<2, _, _>")]
-    pub array: Option<Box<ArrayRequest>>,
-    /// The schedule of a scrontab job.
-    #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub cron: Option<Box<crate::Cron>>,
+crate::codec::split_record! {
+    /// A job request.
+    pub struct JobSpec;
+    /// The fields of a [`JobSpec`] that the jobs of a workflow have in common.
+    #[derive(Serialize)]
+    pub template: JobTemplate;
+
+    own {
+        /// `--job-name`.
+        pub name: String,
+        /// The user the job runs as.
+        pub uid: u32,
+    }
+    shared {
+        /// The user's group.
+        pub gid: u32,
+        /// The user's name, where the submitter or the controller knew it.
+        pub user_name: Option<String>,
+        /// Supplementary groups, where known.
+        pub groups: Vec<u32>,
+        /// `--account`.
+        pub account: Option<String>,
+        /// `--partition`, in the order given; empty asks for the default one.
+        pub partitions: Vec<PartitionName>,
+        /// `--qos`.
+        pub qos: Option<String>,
+        /// `--comment`.
+        pub comment: Option<String>,
+        /// `AdminComment`.
+        pub admin_comment: Option<String>,
+    }
+    own {
+        /// `--chdir`.
+        pub work_dir: String,
+        /// Input and output files.
+        pub streams: Shared<Streams>,
+        /// The batch script; `None` for an allocation without one.
+        pub batch: Option<Arc<Batch>>,
+    }
+    shared {
+        /// Resources needed.
+        pub size: Size,
+        /// `--time` in minutes; `None` takes the partition's default.
+        pub time_limit: Option<Limit>,
+        /// `--time-min` in minutes.
+        pub time_min: Option<u32>,
+        /// Priority asked for; `Some(0)` submits held.
+        pub priority: Option<u32>,
+        /// `--nice`; positive lowers the priority.
+        pub nice: i32,
+        /// `--begin`.
+        pub begin: Option<Time>,
+        /// `--deadline`.
+        pub deadline: Option<Time>,
+        /// `--nodelist`, expanded.
+        pub nodes_required: Vec<NodeName>,
+        /// `--exclude`, expanded.
+        pub nodes_excluded: Vec<NodeName>,
+        /// `--constraint` as written; [`crate::Constraint`] reads it.
+        pub features: Option<String>,
+        /// `--exclusive`, `--oversubscribe`; `None` uses the partition's setting.
+        pub sharing: Option<Sharing>,
+        /// `--contiguous`.
+        pub contiguous: bool,
+        /// `--requeue`, `--no-requeue`; `None` takes `JobRequeue`.
+        pub requeue: Option<bool>,
+        /// End the job when one of its nodes fails; `--no-kill` clears it.
+        pub kill_on_node_fail: bool,
+        /// `--kill-on-invalid-dep`.
+        pub kill_on_invalid_dependency: Option<bool>,
+    }
+    own {
+        /// Mail to send.
+        pub mail: Shared<Mail>,
+    }
+    shared {
+        /// `--signal`.
+        pub warning: Option<Warning>,
+        /// `--reboot`.
+        pub reboot: bool,
+        /// `--wait-all-nodes`.
+        pub wait_all_nodes: Option<bool>,
+        /// Start at once or refuse: `--immediate`.
+        pub immediate: bool,
+    }
+    own {
+        /// Requests kept as written.
+        pub requests: Shared<Requests>,
+    }
+    shared {
+        /// Where the submission came from.
+        pub submit_host: Option<String>,
+    }
+    own {
+        /// The command line that submitted.
+        pub submit_line: Option<String>,
+        /// Session id of the submitting shell.
+        pub alloc_sid: u32,
+    }
+    shared {
+        /// Slurm release of the submitting client, as its protocol number.
+        pub client_release: u16,
+        /// `--array`.
+        #[serde(deserialize_with = "crate::codec::since::<2, _, _>")]
+        pub array: Option<Box<ArrayRequest>>,
+        /// The schedule of a scrontab job.
+        #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
+        pub cron: Option<Box<crate::Cron>>,
+    }
 }
+
+const _: () = assert!(size_of::<JobSpec>() <= 120);
 
 impl JobSpec {
     /// Whether the job gets some of [`JobSpec::nodes_required`] and no other node, instead of all.
@@ -490,44 +516,33 @@ impl Default for JobSpec {
         Self {
             name: String::new(),
             uid: 0,
-            gid: 0,
-            user_name: None,
-            groups: Vec::new(),
-            account: None,
-            partitions: Vec::new(),
-            qos: None,
-            comment: None,
-            admin_comment: None,
             work_dir: String::from("/"),
             streams: Shared::default(),
             batch: None,
-            size: Size::default(),
-            time_limit: None,
-            time_min: None,
-            priority: None,
-            nice: 0,
-            begin: None,
-            deadline: None,
-            nodes_required: Vec::new(),
-            nodes_excluded: Vec::new(),
-            features: None,
-            sharing: None,
-            contiguous: false,
-            requeue: None,
-            kill_on_node_fail: true,
-            kill_on_invalid_dependency: None,
             mail: Shared::default(),
-            warning: None,
-            reboot: false,
-            wait_all_nodes: None,
-            immediate: false,
             requests: Shared::default(),
-            submit_host: None,
             submit_line: None,
             alloc_sid: 0,
-            client_release: 0,
-            array: None,
-            cron: None,
+            template: JobTemplate { kill_on_node_fail: true, ..JobTemplate::default() }.into(),
         }
     }
+}
+
+/// A struct expression for a [`JobSpec`] that may also name the fields of its [`JobTemplate`].
+///
+/// ```
+/// use flurm_model::{JobSpec, job_spec};
+///
+/// let spec = job_spec! { uid: 7, nice: 5, ..JobSpec::default() };
+/// assert_eq!((spec.uid, spec.nice), (7, 5));
+/// ```
+#[macro_export]
+macro_rules! job_spec {
+    ($($field:ident $(: $value:expr)?,)* ..$base:expr) => {{
+        let mut spec = std::convert::identity::<$crate::JobSpec>($base);
+        $(spec.$field = $crate::job_spec!(@ $field $($value)?);)*
+        spec
+    }};
+    (@ $field:ident) => { $field };
+    (@ $field:ident $value:expr) => { $value };
 }

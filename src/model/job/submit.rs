@@ -10,8 +10,8 @@ use crate::federation::membership::{LOCAL_ID_MAX, job_ids_of};
 use crate::shape::request::{self, flags::SPREAD_JOB};
 use crate::{
     Actor, CLUSTER_VERSION_LIMITS, CLUSTER_VERSION_SHAPES, Cluster, EnforcePartLimits, Errno,
-    Event, Hold, Job, JobArray, JobBase, JobFlags, JobSpec, Launch, Limit, NodeName, Partition,
-    PartitionName, Reason, Refusal, Reply, legacy,
+    Event, Hold, Job, JobArray, JobBase, JobFlags, JobRun, JobSpec, Limit, NodeName, Partition,
+    PartitionName, Reason, Refusal, Reply, job_spec, legacy,
 };
 
 /// Maximum request keys kept for deduplication; the oldest are evicted first.
@@ -156,6 +156,7 @@ impl Cluster {
         let eligible = (!held).then(|| spec.begin.map_or(at, |begin| begin.max(at)));
         let free = if waits { Reason::BeginTime } else { Reason::None };
         let reason = if held { Reason::HeldUser } else { free };
+        let burst = self.burst_for(at, &spec).map(Box::new);
         Job {
             id,
             attempt: self.next_attempt(at),
@@ -173,35 +174,9 @@ impl Cluster {
             submit: at,
             eligible,
             accrue: eligible.filter(|_| !waits),
-            start: None,
-            end: None,
-            suspend: None,
-            preempt: None,
-            preempt_grace: None,
-            leaves_by: None,
             last_sched: None,
-            allocation: None,
-            launch: Launch::None,
-            end_cause: None,
-            exit_status: 0,
-            derived_exit_status: 0,
-            restarts: 0,
-            launch_failures: 0,
-            ended_by: None,
-            warned: false,
-            failed_node: None,
-            signals: Vec::new(),
-            signal_next: 0,
             depends: None,
-            suspension: None,
-            licenses: Vec::new(),
-            het: None,
-            pending_mail: Vec::new(),
-            time_limit_mail_sent: 0,
-            burst: self.burst_for(at, &spec).map(Box::new),
-            programs: crate::ProgramsDue::default(),
-            unready: Vec::new(),
-            resized: None,
+            run: JobRun::share(JobRun { burst, ..JobRun::default() }),
             array: spec.array.as_ref().map(|array| Box::new(JobArray::new(id, array))),
             spec: Arc::new(spec),
         }
@@ -306,7 +281,7 @@ impl Cluster {
         let names = self.partitions_for(spec)?;
         let partitions: Vec<&Partition> = names.iter().map(|name| &self.partitions[name]).collect();
         self.check_submittable(spec, &partitions)?;
-        let mut spec = JobSpec { partitions: names.clone(), ..spec.clone() };
+        let mut spec = job_spec! { partitions: names.clone(), ..spec.clone() };
         self.resolve_association(&mut spec, &names, false)?;
         self.check_partitions(&spec, sender)?;
         Ok(spec)
@@ -344,10 +319,10 @@ impl Cluster {
         self.apply_site_rules(spec, &partitions);
         spec.qos = named;
         if spec.size.nodes_min != nodes {
-            request::resolve(&spec.requests, &mut spec.size)?;
+            request::resolve(&spec.requests, &mut spec.template.size)?;
         }
         spec.note_own_memory();
-        let size = &mut spec.size;
+        let size = &mut spec.template.size;
         if spec.requests.bitflags & SPREAD_JOB != 0 && size.nodes_max.is_none() {
             let all = u32::try_from(self.nodes_listed()).unwrap_or(u32::MAX);
             size.nodes_max = size.tasks.map(|tasks| tasks.min(all).max(size.nodes_min));

@@ -6,7 +6,7 @@ use crate::test_support::{ALICE, Fixture, NODE_CPUS, ROOT, config, name, refused
 use crate::{
     EnforcePartLimits, Errno, Event, Hold, JobBase, JobChanges, JobSpec, Launch, Limit, NodeFlags,
     Operation, PartitionName, Placement, PriorityChange, Reason, Refusal, Reply, RequeueFlags,
-    Size, StartRefusal,
+    Size, StartRefusal, job_spec,
 };
 
 fn errno(result: Result<JobId, Refusal>) -> Errno {
@@ -49,7 +49,7 @@ fn job_ids_increase_and_priorities_decrease() {
 #[test]
 fn nice_moves_one_job_and_not_those_that_follow() {
     let mut fixture = Fixture::new(1);
-    let nice = fixture.try_submit(JobSpec { nice: i32::MAX, ..spec() }).expect("accepted");
+    let nice = fixture.try_submit(job_spec! { nice: i32::MAX, ..spec() }).expect("accepted");
     let next = fixture.submits();
     assert_eq!(fixture.job(nice).priority, 4_294_901_759 - i32::MAX as u32);
     assert_eq!(fixture.job(next).priority, 4_294_901_758);
@@ -111,7 +111,7 @@ fn invalid_submissions_get_slurms_errno() {
 #[test]
 fn partition_limits_follow_enforce_part_limits() {
     let mut fixture = Fixture::new(2);
-    let long = JobSpec {
+    let long = job_spec! {
         partitions: vec![PartitionName::from("short")],
         time_limit: Some(Limit::Max(11)),
         ..spec()
@@ -123,13 +123,13 @@ fn partition_limits_follow_enforce_part_limits() {
     assert_eq!(errno(fixture.try_submit(long.clone())), Errno::InvalidTimeLimit);
     let both = ["short", "main"].map(PartitionName::from).to_vec();
     assert_eq!(
-        errno(fixture.try_submit(JobSpec { partitions: both.clone(), ..long.clone() })),
+        errno(fixture.try_submit(job_spec! { partitions: both.clone(), ..long.clone() })),
         Errno::InvalidTimeLimit
     );
     let mut any = config(2);
     any.settings.enforce_part_limits = EnforcePartLimits::Any;
     fixture.configure(any);
-    assert!(fixture.try_submit(JobSpec { partitions: both, ..long }).is_ok());
+    assert!(fixture.try_submit(job_spec! { partitions: both, ..long }).is_ok());
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn a_whole_node_job_is_alone_on_its_node() {
 #[test]
 fn exclusive_user_excludes_other_users() {
     let mut fixture = Fixture::new(1);
-    let apart = |uid| JobSpec { uid, sharing: Some(crate::Sharing::User), ..spec() };
+    let apart = |uid| job_spec! { uid, sharing: Some(crate::Sharing::User), ..spec() };
     let first = fixture.try_submit(apart(1000)).expect("accepted");
     fixture.starts(first, &["n1"]);
     let (own, other) =
@@ -231,7 +231,7 @@ fn exclusive_user_excludes_other_users() {
 #[test]
 fn a_job_may_be_given_less_time_but_not_too_little() {
     let mut fixture = Fixture::new(1);
-    let spec = JobSpec { time_limit: Some(Limit::Max(60)), time_min: Some(10), ..spec() };
+    let spec = job_spec! { time_limit: Some(Limit::Max(60)), time_min: Some(10), ..spec() };
     let job = fixture.try_submit(spec).expect("accepted");
     for (minutes, starts) in [(9, false), (61, false), (10, true)] {
         let start = crate::Start { time_limit: Some(minutes), ..fixture.start_of(job, &["n1"]) };
@@ -419,7 +419,7 @@ fn an_ended_job_can_be_run_again() {
     assert_eq!(fixture.requeues(job), Reply::Done);
     assert_eq!(fixture.state(job), "Pending");
     assert_eq!(refused(fixture.requeues(job)), Errno::JobPending);
-    let fixed = fixture.try_submit(JobSpec { requeue: Some(false), ..spec() }).expect("accepted");
+    let fixed = fixture.try_submit(job_spec! { requeue: Some(false), ..spec() }).expect("accepted");
     assert_eq!(refused(fixture.requeues(fixed)), Errno::Disabled);
     let plain = fixture.try_submit(JobSpec { batch: None, ..spec() }).expect("accepted");
     assert_eq!(refused(fixture.requeues(plain)), Errno::BatchOnly);
@@ -574,7 +574,7 @@ fn an_allocation_without_script_launches_nothing() {
 fn a_job_of_several_nodes_frees_each_as_it_confirms() {
     let mut fixture = Fixture::new(3);
     let size = Size { nodes_min: 3, cpus_min: 3, ..spec().size };
-    let job = fixture.try_submit(JobSpec { size, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { size, ..spec() }).expect("accepted");
     fixture.starts(job, &["n1", "n2", "n3"]);
     fixture.launches(job, "n1");
     fixture.ends(job, "n1", 0);
@@ -591,7 +591,7 @@ fn a_job_of_several_nodes_frees_each_as_it_confirms() {
 fn a_job_waits_for_its_begin_time() {
     let mut fixture = Fixture::new(1);
     let begin = fixture.now + flurm_base::Span::secs(100);
-    let job = fixture.try_submit(JobSpec { begin: Some(begin), ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { begin: Some(begin), ..spec() }).expect("accepted");
     assert_eq!(fixture.job(job).reason, Reason::BeginTime);
     assert_eq!(fixture.cluster.begin_next(fixture.now), Some(begin));
     let start = fixture.start_of(job, &["n1"]);
@@ -608,7 +608,7 @@ fn a_job_waits_for_its_begin_time() {
 fn the_end_of_a_batch_script_is_believed_only_from_its_own_node() {
     let mut fixture = Fixture::new(2);
     let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
-    let job = fixture.try_submit(JobSpec { size, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { size, ..spec() }).expect("accepted");
     fixture.starts(job, &["n1", "n2"]);
     assert_eq!(fixture.launches(job, "n2"), Reply::Stale);
     fixture.launches(job, "n1");
@@ -621,7 +621,7 @@ fn a_job_that_cannot_end_before_its_deadline_is_ended() {
     let mut fixture = Fixture::new(1);
     let deadline = Some(fixture.now + flurm_base::Span::secs(3_700));
     let job =
-        fixture.try_submit(JobSpec { deadline, ..spec() }).expect("there is time for an hour");
+        fixture.try_submit(job_spec! { deadline, ..spec() }).expect("there is time for an hour");
     let attempt = fixture.attempt(job);
     fixture.passes(100);
     let late = |fixture: &mut Fixture| {
@@ -640,7 +640,7 @@ fn a_later_deadline_leaves_a_job_without_a_time_limit_its_last_minute() {
     let (mut fixture, mut config) = (Fixture::new(1), config(1));
     config.partitions[0].time_default = None;
     fixture.configure(config);
-    let job = fixture.try_submit(JobSpec { time_limit: None, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { time_limit: None, ..spec() }).expect("accepted");
     let deadline = fixture.now + flurm_base::Span::secs(1_800);
     fixture.updates(job, ROOT, JobChanges { deadline: Some(deadline), ..Default::default() });
     let due = fixture.job(job).deadline_due().expect("the job is pending");
@@ -652,7 +652,7 @@ fn a_running_job_ends_at_its_deadline_before_version_22() {
     for (version, ends) in [(21, true), (crate::FORMAT_VERSION, false)] {
         let mut fixture = Fixture::at(version, 1);
         let deadline = Some(fixture.now + flurm_base::Span::secs(3_700));
-        let job = fixture.try_submit(JobSpec { deadline, ..spec() }).expect("accepted");
+        let job = fixture.try_submit(job_spec! { deadline, ..spec() }).expect("accepted");
         fixture.starts(job, &["n1"]);
         let long = JobChanges { time_limit: Some(Limit::Unlimited), ..Default::default() };
         fixture.updates(job, ROOT, long);
@@ -668,7 +668,7 @@ fn a_running_job_ends_at_its_deadline_before_version_22() {
 fn a_job_is_warned_of_its_end_once_in_each_attempt() {
     let mut fixture = Fixture::new(1);
     let warning = Some(crate::Warning { signal: 10, before_s: 60, flags: 1 });
-    let job = fixture.try_submit(JobSpec { warning, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { warning, ..spec() }).expect("accepted");
     for _run in 0..2 {
         fixture.starts(job, &["n1"]);
         fixture.launches(job, "n1");

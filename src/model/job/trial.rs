@@ -345,7 +345,8 @@ impl Cluster {
 impl JobSpec {
     /// The request under each entry of its QOS list.
     fn under_each_qos(&self) -> Vec<Cow<'_, Self>> {
-        let under = |qos: &str| Cow::Owned(Self { qos: Some(qos.to_owned()), ..self.clone() });
+        let under =
+            |qos: &str| Cow::Owned(crate::job_spec! { qos: Some(qos.to_owned()), ..self.clone() });
         std::iter::once(Cow::Borrowed(self)).chain(self.qos_choices().skip(1).map(under)).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! The parts of an update that the rules for a submission read.
 
 use crate::job::update::changed_spec;
-use crate::{Errno, Job, JobChanges, JobSpec, TresChanges};
+use crate::{Errno, Job, JobChanges, JobSpec, TresChanges, job_spec};
 
 impl JobChanges {
     /// Whether the account, QOS or partition changes.
@@ -49,7 +49,7 @@ impl Job {
     /// The spec that the job would have after an update.
     pub fn updated_spec(&self, changes: &JobChanges) -> JobSpec {
         let partitions = changes.partitions.as_ref().unwrap_or(&self.partitions).clone();
-        JobSpec { partitions, ..changed_spec(self, changes) }
+        job_spec! { partitions, ..changed_spec(self, changes) }
     }
 
     /// The error for an update that only a pending job accepts.

@@ -3,9 +3,9 @@
 use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, refused, spec};
 use crate::{
     AllocClient, Config, DownCause, Errno, Event, FORMAT_VERSION, Hold, InitialState, JobChanges,
-    JobSpec, NodeBase, NodeChanges, NodeFacts, NodeFlags, NodeStateChange, Operation,
-    PartitionConf, PartitionName, PartitionState, Reason, Reply, Reservation, ReturnToService,
-    Size, reservation_flags,
+    NodeBase, NodeChanges, NodeFacts, NodeFlags, NodeStateChange, Operation, PartitionConf,
+    PartitionName, PartitionState, Reason, Reply, Reservation, ReturnToService, Size, job_spec,
+    reservation_flags,
 };
 use flurm_base::{AttemptId, JobId, Span, Time};
 
@@ -66,7 +66,7 @@ fn a_lost_nodes_job_waits_until_the_node_has_confirmed() {
 #[test]
 fn a_job_that_may_not_be_requeued_fails_with_its_node() {
     let mut fixture = Fixture::new(1);
-    let job = fixture.try_submit(JobSpec { requeue: Some(false), ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { requeue: Some(false), ..spec() }).expect("accepted");
     fixture.starts(job, &["n1"]);
     fixture.times_out("n1");
     assert_eq!(fixture.state(job), "NodeFail+COMPLETING");
@@ -136,7 +136,7 @@ fn operator_down_is_cleared_when_the_node_responds() {
 fn a_job_may_go_on_without_a_failed_node() {
     let mut fixture = Fixture::new(3);
     let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
-    let spec = JobSpec { size, kill_on_node_fail: false, ..spec() };
+    let spec = job_spec! { size, kill_on_node_fail: false, ..spec() };
     let job = fixture.try_submit(spec).expect("accepted");
     fixture.starts(job, &["n1", "n2"]);
     fixture.launches(job, "n1");
@@ -157,7 +157,7 @@ fn a_no_kill_allocation_survives_its_first_node_except_in_older_logs() {
         config.settings.revised_job_control = is_revised;
         fixture.configure(config);
         let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
-        let spec = Box::new(JobSpec { size, batch: None, kill_on_node_fail: false, ..spec() });
+        let spec = Box::new(job_spec! { size, batch: None, kill_on_node_fail: false, ..spec() });
         let (at, host) = (fixture.now, String::from("login"));
         let client = AllocClient { host, allocation_port: 1, message_port: 2, release: 0 };
         let client = Box::new(client);
@@ -177,7 +177,7 @@ fn a_no_kill_allocation_survives_its_first_node_except_in_older_logs() {
 fn a_running_job_gives_nodes_back_for_good() {
     let mut fixture = Fixture::new(3);
     let size = Size { nodes_min: 3, cpus_min: 3, ..spec().size };
-    let job = fixture.try_submit(JobSpec { size, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { size, ..spec() }).expect("accepted");
     fixture.starts(job, &["n1", "n2", "n3"]);
     fixture.launches(job, "n1");
     let keep = |nodes: Option<u32>, names: Option<&[&str]>| {
@@ -422,9 +422,9 @@ fn a_smaller_node_keeps_its_jobs_until_they_end() {
 fn a_job_whose_partition_vanished_is_held_with_a_reason() {
     let mut fixture = Fixture::new(2);
     let partitions = vec![PartitionName::from("short")];
-    let waiting = fixture.try_submit(JobSpec { partitions, ..spec() }).expect("accepted");
+    let waiting = fixture.try_submit(job_spec! { partitions, ..spec() }).expect("accepted");
     let both = ["short", "main"].map(PartitionName::from).to_vec();
-    let other = fixture.try_submit(JobSpec { partitions: both, ..spec() }).expect("accepted");
+    let other = fixture.try_submit(job_spec! { partitions: both, ..spec() }).expect("accepted");
     let mut fewer = config(2);
     fewer.partitions.pop();
     fixture.configure(fewer);
@@ -441,7 +441,7 @@ fn a_job_whose_partition_vanished_is_held_with_a_reason() {
 fn a_running_job_survives_the_loss_of_its_partition() {
     let mut fixture = Fixture::new(2);
     let partitions = vec![PartitionName::from("short")];
-    let job = fixture.try_submit(JobSpec { partitions, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { partitions, ..spec() }).expect("accepted");
     fixture.starts(job, &["n1"]);
     fixture.launches(job, "n1");
     let mut fewer = config(2);
@@ -459,7 +459,7 @@ fn a_running_job_survives_the_loss_of_its_partition() {
 fn a_job_that_requires_a_vanished_node_is_held() {
     let mut fixture = Fixture::new(2);
     let nodes_required = vec![name("n2")];
-    let job = fixture.try_submit(JobSpec { nodes_required, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { nodes_required, ..spec() }).expect("accepted");
     fixture.configure(config(1));
     assert_eq!(fixture.job(job).reason, Reason::BadConstraints);
     assert_eq!(fixture.job(job).reason_text, "node n2 was removed");
@@ -495,7 +495,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
     assert_eq!(refused(update(&mut fixture, true, &conf)), Errno::InvalidPartitionName);
     fixture.configure(config(2));
     assert!(fixture.cluster.partition("new").is_some(), "a reconfiguration keeps it");
-    let job = fixture.try_submit(JobSpec { partitions: vec![conf.name.clone()], ..spec() });
+    let job = fixture.try_submit(job_spec! { partitions: vec![conf.name.clone()], ..spec() });
     let delete = |fixture: &mut Fixture| {
         let (at, by, partition) = (fixture.now, ROOT, PartitionName::from("new"));
         fixture.apply(&Operation::DeletePartition { by, partition }.at(at)).reply

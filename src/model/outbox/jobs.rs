@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use flurm_base::kangaroo_twelve;
 use flurm_base::{AttemptId, JobId, Time};
-use serde::{Deserialize, Serialize};
 
 use super::reported::{Inherited, Report};
 use super::seen::{Seen, is_recorded};
@@ -24,35 +23,56 @@ pub(super) const LONG_TEXT_BYTES_MAX: usize = 65_535;
 /// `AccountingStorageEnforce=nojobs`.
 const NO_JOBS: u16 = 1 << 5;
 
-/// The recorded state of a job's current attempt.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TrackedJob {
-    pub(super) attempt: AttemptId,
-    pub(super) key: JobKey,
-    digests: Digests,
-    /// Of the last record; `None` if one is due.
-    pub(super) content: Option<u64>,
-    /// The last reason for waiting other than `Priority` and `Resources`.
-    pub(super) reason: Reason,
-    restarts: u16,
-    resized: Option<Time>,
-    suspended: bool,
-    ended: bool,
-    /// Whether the batch and extern steps were opened.
-    pub(super) launched: bool,
-    pub(super) steps: BTreeMap<u32, OpenStep>,
-    /// Joules used by its finished steps.
-    pub(super) energy: u64,
-    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
-    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
-    pub(super) seen: Option<Seen>,
-    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
-    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
-    pub(super) report: Option<Report>,
-    #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
-    #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
-    pub(super) inherited: Option<Box<Inherited>>,
+crate::codec::split_record! {
+    /// The recorded state of a job's current attempt.
+    pub(crate) struct TrackedJob;
+    /// The fields of a [`TrackedJob`] that are usually empty until the job starts.
+    run: TrackedRun;
+
+    own {
+        pub(super) attempt: AttemptId,
+        pub(super) key: JobKey,
+    }
+    shared {
+        digests: Digests,
+    }
+    own {
+        /// Of the last record; `None` if one is due.
+        pub(super) content: Option<u64>,
+        /// The last reason for waiting other than `Priority` and `Resources`.
+        pub(super) reason: Reason,
+        restarts: u16,
+    }
+    shared {
+        resized: Option<Time>,
+    }
+    own {
+        suspended: bool,
+        ended: bool,
+        /// Whether the batch and extern steps were opened.
+        pub(super) launched: bool,
+    }
+    shared {
+        pub(super) steps: BTreeMap<u32, OpenStep>,
+        /// Joules used by its finished steps.
+        pub(super) energy: u64,
+    }
+    own {
+        #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+        #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+        pub(super) seen: Option<Seen>,
+        #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+        #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+        pub(super) report: Option<Report>,
+    }
+    shared {
+        #[serde(deserialize_with = "crate::codec::since::<22, _, _>")]
+        #[serde(skip_serializing_if = "crate::codec::before::<22, _>")]
+        pub(super) inherited: Option<Box<Inherited>>,
+    }
 }
+
+const _: () = assert!(size_of::<TrackedJob>() <= 176);
 
 impl TrackedJob {
     /// Makes an unfinished attempt be recorded again, for a new storage.
@@ -270,22 +290,20 @@ impl Cluster {
         // Slurm splits off only a few tasks for burst buffers, so most stay listed.
         let is_deferred = seen.is_some() && job.allocation.is_none() && job.burst.is_none();
         let started_from = array.filter(|_| job.allocation.is_some()).map(|it| it.key.job);
+        let inherited = earlier.and_then(|earlier| earlier.inherited.clone());
+        let run = TrackedRun { digests, resized: job.resized, inherited, ..Default::default() };
         let tracked = TrackedJob {
             attempt: job.attempt,
             key: JobKey { job: id, index: job.attempt.0, submit_s },
-            digests,
             content: array.filter(|_| is_deferred).and_then(|it| it.content),
             reason: array.map_or(Reason::None, |it| it.reason),
             restarts: job.restarts,
-            resized: job.resized,
             suspended: false,
             ended: false,
             launched: false,
-            steps: BTreeMap::new(),
-            energy: 0,
             seen,
             report: None,
-            inherited: earlier.and_then(|earlier| earlier.inherited.clone()),
+            run: TrackedRun::share(run),
         };
         self.tracker.jobs.insert(id, tracked);
         if let Some(rest) =

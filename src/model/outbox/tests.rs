@@ -7,8 +7,8 @@ use flurm_base::{JobId, Span};
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     ArrayRequest, CLUSTER_VERSION_LIMITS, Cluster, JobBase, JobChanges, JobFlags, JobRecord,
-    JobSpec, NodeStateChange, Operation, OutboxAct, Queue, Reason, Record, Recording, Reply,
-    Reservation, ReservationChange, StepUsage, Storage, TaskAct, TaskSet, store_flags,
+    NodeStateChange, Operation, OutboxAct, Queue, Reason, Record, Recording, Reply, Reservation,
+    ReservationChange, StepUsage, Storage, TaskAct, TaskSet, job_spec, store_flags,
 };
 
 fn configure(fixture: &mut Fixture, change: impl FnOnce(&mut Recording)) {
@@ -198,7 +198,7 @@ fn an_array_stores_its_script_once() {
     let mut fixture = fixture_with(|recording| recording.flags = store_flags::SCRIPT);
     let tasks = TaskSet::parse("0-2", 100).unwrap();
     let array = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
-    let id = fixture.try_submit(JobSpec { array, ..spec() }).unwrap();
+    let id = fixture.try_submit(job_spec! { array, ..spec() }).unwrap();
     fixture.schedule(vec![fixture.start_of(id, &["n1"])]);
     let records = take(&mut fixture);
     assert_eq!(kinds(&records), ["pending", "Script", "pending", "started", "StepStart"]);
@@ -310,7 +310,7 @@ fn a_job_from_before_the_upgrade_that_starts_early_is_eligible_by_then() {
     let mut fixture = Fixture::at(CLUSTER_VERSION_LIMITS - 1, 2);
     configure(&mut fixture, |_| {});
     let begin = Some(fixture.now + Span::secs(86_400));
-    let id = fixture.try_submit(JobSpec { begin, ..spec() }).unwrap();
+    let id = fixture.try_submit(job_spec! { begin, ..spec() }).unwrap();
     fixture.updates(id, ROOT, JobChanges { begin: Some(fixture.now), ..JobChanges::default() });
     fixture.finalize(crate::FORMAT_VERSION);
     fixture.starts(id, &["n1"]);
@@ -340,7 +340,7 @@ fn a_task_that_is_split_off_has_no_record_until_a_reported_update() {
     let mut fixture = fixture_with(|_| {});
     let tasks = TaskSet::parse("0-2", 100).unwrap();
     let request = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
-    let array = fixture.try_submit(JobSpec { array: request, ..spec() }).unwrap();
+    let array = fixture.try_submit(job_spec! { array: request, ..spec() }).unwrap();
     take(&mut fixture);
     let comment = JobChanges { comment: Some("new".into()), ..JobChanges::default() };
     let name = JobChanges { name: Some("new".into()), ..JobChanges::default() };

@@ -13,7 +13,8 @@ use super::{PackedBatch, Packing, delta};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     Actor, Batch, CLUSTER_VERSION_PACKING, Cluster, Command, FORMAT_VERSION, JobChanges, JobSpec,
-    Operation, Queue, Record, Recording, Reply, RequestId, SnapshotDecoder, Storage, store_flags,
+    Operation, Queue, Record, Recording, Reply, RequestId, SnapshotDecoder, Storage, job_spec,
+    store_flags,
 };
 
 /// A fixture whose accounting stores scripts and environments.
@@ -209,7 +210,7 @@ fn draw_command(rng: &mut Rng, fixture: &Fixture) -> Command {
             let request = RequestId::new(0, RequestKey([rng.below(9) as u8; 16]));
             request.opening(at, Vec::new(), Some(submission(at, draw_spec(rng))))
         }
-        7 => submission(at, JobSpec { partitions: vec!["none".into()], ..draw_spec(rng) }),
+        7 => submission(at, job_spec! { partitions: vec!["none".into()], ..draw_spec(rng) }),
         _ => submission(at, draw_spec(rng)),
     }
 }
@@ -435,8 +436,7 @@ fn the_size_of_a_pending_job_is_bounded() {
         size_per_job(plain(), |number| workflow_job(0, number)),
         size_per_job(recording_fixture(), |number| workflow_job(0, number)),
     ];
-    // The pool is ordered by address, so its trees are not always equally full.
-    let limits = [[780, 225, 170], [1_620, 255, 180], [2_120, 485, 410], [2_490, 645, 410]];
+    let limits = [[430, 225, 170], [650, 255, 180], [1_040, 485, 410], [1_410, 645, 410]];
     let mut pairs = sizes.as_flattened().iter().zip(limits.as_flattened());
     assert!(pairs.all(|(size, limit)| size <= limit), "{sizes:?}");
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::apply::{Context, Outcome};
 use crate::{
     Actor, Batch, Cluster, Event, Job, JobBase, JobSpec, Limit, Memory, PartitionName, Reply, Size,
+    job_spec,
 };
 
 /// A change of the site factor. Stored: append new variants.
@@ -32,7 +33,7 @@ impl Cluster {
         let partition =
             partition.map_or_else(|| PartitionName::from("sample"), |one| one.conf.name.clone());
         let batch = Batch { script: "#!/bin/sh\n".into(), ..Batch::default() };
-        let spec = JobSpec {
+        let spec = job_spec! {
             name: "sample".into(),
             user_name: Some("root".into()),
             account: self.default_account(0).map(str::to_owned),

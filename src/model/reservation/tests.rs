@@ -5,7 +5,7 @@ use flurm_base::{JobId, Span};
 use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Cluster, Errno, FORMAT_VERSION, JobBase, JobSpec, Limit, NodeBounds, Operation, Reply,
-    Requests, Reservation, Start, StartRefusal, Warning, reservation_flags,
+    Requests, Reservation, Start, StartRefusal, Warning, job_spec, reservation_flags,
 };
 
 fn reserve(fixture: &Fixture, node: &str, from_s: u64, until_s: u64) -> Reservation {
@@ -37,7 +37,7 @@ fn refused(errno: Errno, reply: &Reply) -> bool {
 
 fn of(user: &str, reservation: Option<&str>, minutes: u32) -> JobSpec {
     let reservation = reservation.map(str::to_owned);
-    JobSpec {
+    job_spec! {
         user_name: Some(user.into()),
         time_limit: Some(Limit::Max(minutes)),
         requests: Requests { reservation, ..Requests::default() }.into(),
@@ -188,7 +188,7 @@ fn the_whole_time_limit_counts_against_the_next_reservation() {
 fn max_start_delay_lends_nodes() {
     let borrows = |before_s| {
         let warning = Some(Warning { signal: 10, before_s, flags: 1 << 8 });
-        JobSpec { warning, ..of("alice", None, 60) }
+        job_spec! { warning, ..of("alice", None, 60) }
     };
     let mut fixture = Fixture::new(1);
     let lends = Reservation { lends_for: Span::secs(60), ..reserve(&fixture, "n1", 0, 6_000) };

@@ -1,7 +1,7 @@
 //! Tests of CPU oversubscription and MCS labels.
 
 use crate::test_support::{Fixture, config, spec};
-use crate::{Errno, JobSpec, NodeUse, OverSubscribe, Reply, Requests, Size, StartRefusal};
+use crate::{Errno, NodeUse, OverSubscribe, Reply, Requests, Size, StartRefusal, job_spec};
 
 /// One node of four CPUs with `OverSubscribe=FORCE:2`.
 fn forced() -> Fixture {
@@ -14,7 +14,7 @@ fn forced() -> Fixture {
 
 fn starts(fixture: &mut Fixture, cpus: u32, shared: bool) -> Result<Vec<usize>, StartRefusal> {
     let size = Size { cpus_min: cpus, memory: None, ..Size::default() };
-    let id = fixture.try_submit(JobSpec { size, ..spec() }).unwrap();
+    let id = fixture.try_submit(job_spec! { size, ..spec() }).unwrap();
     let mut start = fixture.start_of(id, &["n1"]);
     let part = &mut start.placements[0];
     (part.cpus, part.memory_mb, part.shared) = (cpus, 0, shared);
@@ -58,7 +58,7 @@ fn labels_are_given_by_user_account_or_group() {
         let (user_name, account) = (Some("alice".into()), Some("science".into()));
         let groups = vec![7, 8];
         let spec =
-            JobSpec { requests: requests.into(), sharing, user_name, account, groups, ..spec() };
+            job_spec! { requests: requests.into(), sharing, user_name, account, groups, ..spec() };
         fixture.try_submit(spec).map_err(|refusal| refusal.errno).map(|id| {
             let spec = &fixture.cluster.job(id).unwrap().spec;
             (spec.requests.mcs_label.clone(), spec.exclusive_label().map(|_| Sharing::Mcs))

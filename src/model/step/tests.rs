@@ -5,7 +5,7 @@ use flurm_base::{JobId, RequestKey, Span, steps};
 use crate::test_support::{ALICE, Fixture, ROOT, SHAPE_VERSIONS, name, spec};
 use crate::{
     AllocClient, AllocationNotice, CLUSTER_VERSION_SHAPES, Cluster, Errno, JobSpec, Limit, Memory,
-    Operation, Reply, Size, StepSpec, step_flags,
+    Operation, Reply, Size, StepSpec, job_spec, step_flags,
 };
 
 const WHOLE: u32 = step_flags::WHOLE;
@@ -24,7 +24,7 @@ fn allocation(fixture: &mut Fixture, nodes: &[&str]) -> JobId {
     let count = u32::try_from(nodes.len()).unwrap();
     let size = Size { nodes_min: count, cpus_min: 4 * count, ..Size::default() };
     let memory = Some(Memory::PerNode(4_000));
-    let spec = Box::new(JobSpec { batch: None, size: Size { memory, ..size }, ..spec() });
+    let spec = Box::new(job_spec! { batch: None, size: Size { memory, ..size }, ..spec() });
     let (at, key) = (fixture.now, None);
     let command =
         Operation::Allocate { key, by: ALICE, spec, client: Box::new(client()), clusters: None }
@@ -290,7 +290,7 @@ fn a_cancelled_allocation_keeps_the_first_status_of_its_client() {
 fn a_failed_node_kills_the_steps_without_no_kill() {
     let mut fixture = Fixture::new(2);
     let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
-    let job = fixture.try_submit(JobSpec { size, kill_on_node_fail: false, ..spec() }).unwrap();
+    let job = fixture.try_submit(job_spec! { size, kill_on_node_fail: false, ..spec() }).unwrap();
     fixture.starts(job, &["n1", "n2"]);
     fixture.launches(job, "n1");
     let steps = [0, step_flags::NO_KILL]

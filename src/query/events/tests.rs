@@ -5,7 +5,7 @@ use flurm_ctld::Identity;
 use flurm_model::{
     Actor, ArrayRequest, Batch as Script, Cluster, Command, Config, JobChanges, JobSpec,
     NodeChanges, NodeConf, NodeStateChange, Operation, PartitionConf, PartitionState,
-    PriorityChange, Reply, TaskAct, TaskSet,
+    PriorityChange, Reply, TaskAct, TaskSet, job_spec,
 };
 
 use super::*;
@@ -78,7 +78,7 @@ fn submit(name: &str, array: Option<&str>) -> Command {
     let array =
         array.map(|text| Box::new(ArrayRequest { tasks: tasks(text), running_max: None, step: 1 }));
     let batch = Some(Script::default().into());
-    let spec = JobSpec { name: name.to_owned(), uid: ALICE, batch, array, ..JobSpec::default() };
+    let spec = job_spec! { name: name.to_owned(), uid: ALICE, batch, array, ..JobSpec::default() };
     Operation::submit(None, BY, Box::new(spec)).at(AT)
 }
 

@@ -9,7 +9,7 @@ use flurm_ctld::{Diagnostics, StartEstimates, cluster_config};
 use flurm_model::{
     Actor, ArrayRequest, Batch, BatchEnd, Cluster, Command, DownCause, Job, JobBase, JobChanges,
     JobSpec, LimitUsage, NodeFacts, NodeName, Operation, Order, PartitionName, PriorityChange,
-    Reply, RequeueFlags, Size, TaskAct, TaskSet,
+    Reply, RequeueFlags, Size, TaskAct, TaskSet, job_spec,
 };
 use proptest::prelude::*;
 
@@ -128,7 +128,8 @@ impl Fixture {
         match kind {
             0..=5 => _ = self.submit(random_spec(which, x)),
             6 => {
-                let specs = [0, 1].map(|_| JobSpec { array: None, ..random_spec(which, x) }).into();
+                let specs =
+                    [0, 1].map(|_| job_spec! { array: None, ..random_spec(which, x) }).into();
                 self.apply(
                     &Operation::SubmitHet {
                         key: None,
@@ -176,7 +177,7 @@ fn node(index: u8) -> NodeName {
 
 fn spec(user: &str, account: &str) -> JobSpec {
     let batch = Batch { script: "#!/bin/sh\n".into(), ..Batch::default() };
-    JobSpec {
+    job_spec! {
         uid: 1_000,
         user_name: Some(user.into()),
         account: Some(account.to_owned()).filter(|account| !account.is_empty()),
@@ -189,7 +190,7 @@ fn random_spec(which: u8, x: u8) -> JobSpec {
     let nodes = 1 + u32::from(x.is_multiple_of(5));
     let tasks = TaskSet::parse("1-4", 10).unwrap();
     let partitions: &[&str] = [&[][..], &["small"], &["small", "main"]][usize::from(x % 3)];
-    JobSpec {
+    job_spec! {
         size: Size { nodes_min: nodes, cpus_min: nodes, ..Size::default() },
         partitions: partitions.iter().copied().map(PartitionName::from).collect(),
         priority: (x % 7 == 1).then_some(0),

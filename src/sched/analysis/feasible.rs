@@ -7,7 +7,7 @@ use flurm_base::Time;
 use flurm_model::reservation_flags::{ANY_NODES, FLEX};
 use flurm_model::shape::allocation::request_in;
 use flurm_model::{
-    Cluster, Errno, JobSpec, Limit, Node, NodeName, PartitionName, Refusal, Reservation,
+    Cluster, Errno, JobSpec, Limit, Node, NodeName, PartitionName, Refusal, Reservation, job_spec,
 };
 
 use crate::select::demand::Demand;
@@ -49,7 +49,7 @@ fn could_run_as(
     let Some(names) = spec.requests.reservation_text() else { return count };
     let (account, qos) = cluster.account_and_qos(spec);
     let qos = qos.map(|qos| qos.to_ascii_lowercase());
-    let spec = &JobSpec { account, qos, partitions: partitions.to_vec(), ..spec.clone() };
+    let spec = &job_spec! { account, qos, partitions: partitions.to_vec(), ..spec.clone() };
     let accepting =
         |name| cluster.reservation(name).filter(|own| cluster.reservation_accepts(own, spec));
     // `apply` refuses a job without access with the proper error.
@@ -76,7 +76,7 @@ fn may_use(cluster: &Cluster, now: Time, spec: &JobSpec, own: &Reservation) -> b
     let admits = |spec: &JobSpec| {
         spec.partitions.iter().any(|name| cluster.reservation_admits(own, spec, name))
     };
-    let admits_under = |qos: &str| admits(&JobSpec { qos: Some(qos.into()), ..spec.clone() });
+    let admits_under = |qos: &str| admits(&job_spec! { qos: Some(qos.into()), ..spec.clone() });
     let confines =
         !spec.nodes_required.is_empty() && own.is_active(now) && !own.has(FLEX | ANY_NODES);
     let has_required = || {

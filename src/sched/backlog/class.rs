@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use flurm_base::codec::encode_into;
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Hold, Job, JobSpec, Reason, Requests, priority_flags};
+use flurm_model::{Cluster, Hold, Job, JobSpec, JobTemplate, Reason, Requests, priority_flags};
 
 /// Everything that a pass reads of a job, except its place in the queue.
 ///
@@ -69,15 +69,20 @@ pub(super) fn eligible_from(job: &Job) -> Time {
 fn encode_request(spec: &JobSpec, bytes: &mut Vec<u8>) {
     #[rustfmt::skip]
     let JobSpec {
-        uid, gid, user_name, groups, account, size, time_limit, time_min, nice, begin,
-        nodes_required, nodes_excluded, features, sharing, contiguous, warning, reboot, requests,
+        uid, requests, template,
+        // Without effect on a pass.
+        name: _, work_dir: _, streams: _, batch: _, mail: _, submit_line: _, alloc_sid: _,
+    } = spec;
+    #[rustfmt::skip]
+    let JobTemplate {
+        gid, user_name, groups, account, size, time_limit, time_min, nice, begin,
+        nodes_required, nodes_excluded, features, sharing, contiguous, warning, reboot,
         // Covered by the lane, the job's record or `is_unique`.
         partitions: _, qos: _, priority: _, deadline: _, array: _,
         // Without effect on a pass.
-        name: _, comment: _, admin_comment: _, work_dir: _, streams: _, batch: _, requeue: _,
-        kill_on_node_fail: _, kill_on_invalid_dependency: _, mail: _, wait_all_nodes: _,
-        immediate: _, submit_host: _, submit_line: _, alloc_sid: _, client_release: _, cron: _,
-    } = spec;
+        comment: _, admin_comment: _, requeue: _, kill_on_node_fail: _, wait_all_nodes: _,
+        kill_on_invalid_dependency: _, immediate: _, submit_host: _, client_release: _, cron: _,
+    } = &**template;
     let owner = (uid, gid, user_name, groups, account);
     let nodes = (nodes_required, nodes_excluded, features, sharing, contiguous, reboot);
     encode_into(&(owner, size, nodes, time_limit, time_min, nice, begin, warning), bytes);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use flurm_base::panics::{Panic, contain};
 use flurm_base::{AttemptId, JobId, Time};
-use flurm_model::{Cluster, Job, JobSpec, Limit, LimitUsage, PriorityCalculator};
+use flurm_model::{Cluster, Job, JobSpec, Limit, LimitUsage, PriorityCalculator, job_spec};
 
 use crate::pass::plan::{Plan, plan_tracked};
 use crate::snapshot::build::{job_view, schedulable};
@@ -124,7 +124,7 @@ fn bisect(mut snapshot: Snapshot, rules: Rules<'_, '_>) -> Option<usize> {
 
 /// A request for one CPU by the same user.
 fn plain_spec(spec: &JobSpec) -> Arc<JobSpec> {
-    Arc::new(JobSpec {
+    Arc::new(job_spec! {
         uid: spec.uid,
         gid: spec.gid,
         user_name: spec.user_name.clone(),

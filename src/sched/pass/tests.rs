@@ -3,7 +3,7 @@
 use flurm_base::Span;
 use flurm_model::{
     Errno, Hold, JobSpec, Limit, Memory, NodeName, Operation, OverSubscribe, PartitionConf,
-    PartitionName, PartitionState, Reason, SelectUnit, Sharing, Size,
+    PartitionName, PartitionState, Reason, SelectUnit, Sharing, Size, job_spec,
 };
 
 use crate::feasible;
@@ -362,7 +362,7 @@ fn infeasible_job_is_refused_with_the_closest_fit() {
     let wants = |tasks, nodes| {
         let size =
             Size { tasks: Some(tasks), cpus_min: tasks, nodes_max: nodes, ..Size::default() };
-        JobSpec { size, ..JobSpec::default() }
+        job_spec! { size, ..JobSpec::default() }
     };
     assert_eq!(feasible(&s, &wants(6, None), &main), Ok(()));
     let refusal = feasible(&s, &wants(7, None), &main).expect_err("7 CPUs of 6");
@@ -370,7 +370,7 @@ fn infeasible_job_is_refused_with_the_closest_fit() {
     let text = "needs 7 CPUs; the total configured in partition main is 6";
     assert_eq!(refusal.text, text);
     assert!(feasible(&s, &wants(5, Some(1)), &main).is_err());
-    let odd = JobSpec { features: Some(String::from("a|")), ..wants(1, None) };
+    let odd = job_spec! { features: Some(String::from("a|")), ..wants(1, None) };
     assert_eq!(feasible(&s, &odd, &main).map_err(|no| no.errno), Err(Errno::InvalidFeature));
 }
 

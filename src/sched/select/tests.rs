@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use flurm_base::{JobId, Time};
 use flurm_model::{
     Actor, Cluster, Config, GresPart, JobSpec, Memory, NodeConf, NodeFacts, NodeName, Operation,
-    PartitionConf, Reply, Sharing, Size,
+    PartitionConf, Reply, Sharing, Size, job_spec,
 };
 use proptest::prelude::*;
 
@@ -343,7 +343,7 @@ fn feasibility_ignores_node_state() {
     let (real, _) = replicated(&small);
     let wants = |tasks| {
         let size = Size { tasks: Some(tasks), cpus_min: tasks, ..Size::default() };
-        JobSpec { size, ..JobSpec::default() }
+        job_spec! { size, ..JobSpec::default() }
     };
     let main = ["main".into()];
     let idle = Snapshot::idle(&real, small.now);
@@ -368,7 +368,7 @@ fn what_could_run_is_found_among_few_nodes_or_all() {
         let cpus_min = nodes * u32::from(cpus_per_task);
         let size =
             Size { cpus_min, nodes_min: nodes, tasks, cpus_per_task: per, ..Size::default() };
-        JobSpec { size, contiguous, ..JobSpec::default() }
+        job_spec! { size, contiguous, ..JobSpec::default() }
     };
     for (spec, runs) in [
         (wants(1, 4, false), true),

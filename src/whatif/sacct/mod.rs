@@ -9,7 +9,7 @@ pub(super) mod values;
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::{Span, Time};
-use flurm_model::{JobSpec, PartitionName};
+use flurm_model::{JobSpec, PartitionName, job_spec};
 use flurm_sched::RecordedJob;
 
 use self::command_line::CommandLine;
@@ -207,7 +207,7 @@ fn spec(row: &Row<'_>, uids: &mut BTreeMap<String, u32>) -> Result<JobSpec, What
     let names = row.get("Partition").unwrap_or_default().split(',').filter(|name| !name.is_empty());
     let raw_limit = value(row, "TimelimitRaw", |text| limit(text, |text| text.parse().ok()))?;
     let minutes = |text: &str| u32::try_from(duration(text)?.div_ceil(60)).ok();
-    Ok(JobSpec {
+    Ok(job_spec! {
         name: text("JobName").unwrap_or_default(),
         uid,
         gid: uid,

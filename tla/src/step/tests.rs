@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
     Actor, Cluster, Command, Config, JobSpec, Limit, Memory, NodeConf, NodeFacts, NodeName,
-    Operation, PartitionConf, PartitionName, Placement, Size, Start,
+    Operation, PartitionConf, PartitionName, Placement, Size, Start, job_spec,
 };
 
 use super::{ACTIONS, CommandView, STEP, Step, StepSpec};
@@ -61,7 +61,7 @@ impl Followed {
         }
         let size = Size { memory: Some(Memory::PerNode(1)), ..Size::default() };
         let batch = Some(std::sync::Arc::default());
-        let spec = Box::new(JobSpec { batch, size, requeue: Some(true), ..JobSpec::default() });
+        let spec = Box::new(job_spec! { batch, size, requeue: Some(true), ..JobSpec::default() });
         let by = Actor { uid: 1_000, privileged: false };
         followed.applies(&Operation::submit(None, by, spec).at(NOW));
         followed

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use flurm_base::{JobId, Time};
 use flurm_model::{
     BATCH_ENTRIES_MAX, Batch, BatchEntry, Dependencies, Exchange, Hold, JobBase, JobBatch, JobSpec,
-    Notice, Offer, Offered, Position, Question, Reason, RemoteEnd, RemoteRequeue, Stage,
+    Notice, Offer, Offered, Position, Question, Reason, RemoteEnd, RemoteRequeue, Stage, job_spec,
 };
 use flurm_wire::dbd::{Cluster, Federation};
 use flurm_wire::{DbdMessage, Header, Message, Release, frame};
@@ -32,7 +32,7 @@ const NEVER: Time = Time::from_secs(1 << 32);
 fn spec() -> JobSpec {
     let (script, environment) = (Plan::default().script(), vec!["A=1".to_owned()].into());
     let batch = Some(Arc::new(Batch { script, environment, ..Batch::default() }));
-    JobSpec {
+    job_spec! {
         uid: USER,
         gid: USER,
         work_dir: "/home".into(),

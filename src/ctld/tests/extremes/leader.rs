@@ -188,7 +188,8 @@ impl<'t> Leader<'t> {
         {
             if let Operation::Submit { spec, .. } = &mut command.operation {
                 // Earlier releases stored a node as often as it was listed.
-                for names in [&mut spec.nodes_required, &mut spec.nodes_excluded] {
+                let template = &mut *spec.template;
+                for names in [&mut template.nodes_required, &mut template.nodes_excluded] {
                     *names = names.iter().cycle().take(names.len() * 100).cloned().collect();
                 }
             }

@@ -79,7 +79,9 @@ impl JobMetrics {
     }
 
     fn started(&self, job: Option<&Job>) {
-        if let Some(Job { start: Some(start), eligible, submit, .. }) = job {
+        if let Some(Job { run, eligible, submit, .. }) = job
+            && let Some(start) = &run.start
+        {
             self.queue_wait.observe(start.since(eligible.unwrap_or(*submit)));
         }
     }

@@ -47,7 +47,7 @@ pub(super) fn restore(
 
 /// Sets what FLURM fixes when it starts a job.
 fn restore_start(Saved { details, .. }: Saved<'_>, spec: &mut JobSpec) {
-    spec.requests.details.set_pending_deadline(spec.deadline.is_some());
+    spec.requests.details.set_pending_deadline(spec.template.deadline.is_some());
     let is_met = spec.requests.prefer.as_ref().map(|_| details.features_use == PREFERRED_FEATURES);
     spec.requests.details.set_preference_met(is_met);
 }
@@ -89,7 +89,7 @@ fn restore_exemptions(Saved { job, .. }: Saved<'_>, spec: &mut JobSpec) {
     if set.qos == ADMIN_SET_LIMIT {
         requests.is_qos_granted = true;
     }
-    let is_imposed = set.time == IMPOSED_LIMIT && spec.time_limit.is_some();
+    let is_imposed = set.time == IMPOSED_LIMIT && spec.template.time_limit.is_some();
     requests.details.set_imposed_time(is_imposed);
     let granted = GRANTED_TRES.iter().filter(|(at, _)| set.tres.get(*at) == Some(&ADMIN_SET_LIMIT));
     let names = Vec::from_iter(granted.map(|(_, name)| (*name).to_owned()));

@@ -4,7 +4,7 @@
 
 use crate::{
     Cluster, EnforcePartLimits, Errno, Job, JobSpec, Limit, MEMORY_SET, PartitionConf,
-    PartitionState, Reason, Refusal, enforce,
+    PartitionState, Reason, Refusal, enforce, job_spec,
 };
 
 /// An access list that excludes a job.
@@ -166,7 +166,7 @@ impl Cluster {
         {
             return Err(errno.into());
         }
-        let under = |qos: &str| JobSpec { qos: Some(qos.to_owned()), ..spec.clone() };
+        let under = |qos: &str| job_spec! { qos: Some(qos.to_owned()), ..spec.clone() };
         let others: Vec<JobSpec> = spec.qos_choices().skip(1).map(under).collect();
         self.enforce(spec, |conf| {
             let mut choices = std::iter::once(spec).chain(&others);

@@ -8,7 +8,7 @@ use crate::test_support::{ALICE, Fixture, ROOT, config, spec};
 use crate::{
     Accounting, ArrayRequest, AssociationSource, Config, EnforcePartLimits, Errno, JobBase,
     JobChanges, JobSpec, Limit, LimitUsage, Memory, Operation, PartitionConf, Reason, Reply,
-    TaskSet, enforce,
+    TaskSet, enforce, job_spec,
 };
 
 /// Alice is in account `b` below `a`, with the QOS `q`. No partition has a `DefaultTime`.
@@ -42,13 +42,13 @@ fn site(of_a: &str, of_qos: &str) -> Fixture {
 
 /// A job of two CPUs.
 fn job(minutes: Option<u32>) -> JobSpec {
-    let mut spec = JobSpec { time_limit: minutes.map(Limit::Max), ..spec() };
+    let mut spec = job_spec! { time_limit: minutes.map(Limit::Max), ..spec() };
     spec.size.cpus_min = 2;
     spec
 }
 
 fn in_partitions(names: &[&str]) -> JobSpec {
-    JobSpec { partitions: names.iter().map(|name| (*name).into()).collect(), ..spec() }
+    job_spec! { partitions: names.iter().map(|name| (*name).into()).collect(), ..spec() }
 }
 
 fn pending_reason(fixture: &Fixture, id: JobId) -> &'static str {
@@ -253,7 +253,7 @@ fn array_tasks_that_accrue_age_get_their_own_records() {
     let mut fixture = site("MaxJobsAccrue=2", "");
     let tasks = TaskSet::parse("1-5", 10).expect("it is a range");
     let array = Some(Box::new(ArrayRequest { tasks, running_max: None, step: 1 }));
-    fixture.try_submit(JobSpec { array, ..spec() }).expect("it is valid");
+    fixture.try_submit(job_spec! { array, ..spec() }).expect("it is valid");
     for _ in 0..2 {
         fixture.passes(1);
         fixture.schedule(Vec::new());

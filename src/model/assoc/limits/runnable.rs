@@ -171,7 +171,11 @@ impl<'l> JobLimits<'l> {
                 .for_each(|part| amounts.add_gres(&part.name, part.kind.as_deref(), part.count));
             let is_required = !spec.chooses_among_nodes();
             Amounts {
-                places: if is_required { spec.nodes_required } else { Vec::new() },
+                places: if is_required {
+                    std::mem::take(&mut spec.nodes_required)
+                } else {
+                    Vec::new()
+                },
                 ..amounts
             }
         };

@@ -7,6 +7,7 @@ use flurm_base::JobId;
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     Accounting, Amounts, Errno, JobBase, JobSpec, Limit, LimitUsage, Operation, Reason, enforce,
+    job_spec,
 };
 
 /// Alice in accounts `a` and `a/b`, with the given options for `a`, `b` and QOS `q`.
@@ -35,7 +36,7 @@ fn limited_with(enforced: u16, of_a: &str, of_b: &str, of_q: &str) -> Fixture {
 }
 
 fn asks(account: &str, qos: Option<&str>, cpus: u32) -> JobSpec {
-    let mut spec = JobSpec { account: Some(account.into()), ..spec() };
+    let mut spec = job_spec! { account: Some(account.into()), ..spec() };
     spec.qos = qos.map(str::to_owned);
     spec.size.cpus_min = cpus;
     spec

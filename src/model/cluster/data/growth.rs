@@ -234,7 +234,7 @@ impl Cluster {
         let stays = references > leaving;
         let (mut after, mut copied) = (new.bytes(), if stays { before } else { 0 });
         for (old, new) in old.children().iter().zip(new.children()) {
-            if !old.equals(&new) {
+            if *old != new {
                 let (bytes, references) = pool.usage(uid, old);
                 (before, after) = (before + bytes, after + new.bytes());
                 copied += if stays || references > 1 { bytes } else { 0 };

@@ -6,7 +6,8 @@ use flurm_base::{JobId, RequestKey};
 
 use crate::test_support::{ALICE, Fixture, spec};
 use crate::{
-    ArrayRequest, Batch, Command, JobChanges, JobSpec, Operation, Reply, StepSpec, TaskAct, TaskSet,
+    ArrayRequest, Batch, Command, JobChanges, JobSpec, Operation, Reply, StepSpec, TaskAct,
+    TaskSet, job_spec,
 };
 
 const LARGE: u64 = 100_000;
@@ -21,7 +22,7 @@ fn tasks(text: &str) -> TaskSet {
 
 fn array(spec: JobSpec) -> JobSpec {
     let array = ArrayRequest { tasks: tasks("0-20"), running_max: None, step: 1 };
-    JobSpec { array: Some(Box::new(array)), ..spec }
+    job_spec! { array: Some(Box::new(array)), ..spec }
 }
 
 impl Fixture {

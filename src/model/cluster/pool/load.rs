@@ -1,8 +1,10 @@
-//! Builds the pool from a snapshot. Its parts are numbered and distinct, so none is searched for.
+//! Builds the pool from a snapshot. Its parts are numbered and distinct, so only templates are
+//! searched for, and the rest is inserted in order.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{Digest, Entry, Key, Part, Pool};
+use super::{Digest, Entry, Part, Pool};
 use crate::JobSpec;
 
 struct Numbered {
@@ -17,9 +19,11 @@ struct Numbered {
 #[derive(Default)]
 pub(crate) struct PoolLoader {
     parts: Vec<Numbered>,
-    entries: Vec<(Key, Entry)>,
-    /// One key for each job that has the spec of an earlier one.
-    repeats: Vec<Key>,
+    entries: Vec<((u32, Digest), Entry)>,
+    /// The position of each template in `entries`.
+    templates: BTreeMap<(u32, Digest), usize>,
+    /// The spec of each job that has that of an earlier one.
+    repeats: Vec<Arc<JobSpec>>,
     has_part_of_two_users: bool,
 }
 
@@ -33,23 +37,38 @@ impl PoolLoader {
         self.parts.get(number).map(|it| &it.part)
     }
 
-    /// Adds a job's new spec, given the numbers of its [children](Part::children) in their order.
-    pub(crate) fn add_spec(&mut self, spec: &Arc<JobSpec>, children: impl Iterator<Item = usize>) {
-        let digests: Vec<Digest> = children.map(|number| self.refer(spec.uid, number)).collect();
-        self.add(spec.uid, Part::Spec(Arc::clone(spec)), &digests);
+    /// Adds a job's new spec, given the numbers of its other [children](Part::children) in their
+    /// order, and shares its template.
+    pub(crate) fn add_spec(
+        &mut self,
+        spec: &mut Arc<JobSpec>,
+        children: impl Iterator<Item = usize>,
+    ) {
+        let (uid, template) = (spec.uid, Part::Template(spec.template.clone()));
+        let mut digests = vec![template.digest(&[])];
+        let at = *self.templates.entry((uid, digests[0])).or_insert(self.entries.len());
+        match self.entries.get_mut(at) {
+            Some((_, Entry { part: Part::Template(stored), references, .. })) => {
+                Arc::make_mut(spec).template = stored.clone();
+                *references += 1;
+            }
+            _ => _ = self.add(uid, template, &[]),
+        }
+        digests.extend(children.map(|number| self.refer(uid, number)));
+        self.add(uid, Part::Spec(Arc::clone(spec)), &digests);
     }
 
     /// Counts another job that has a spec from [`Self::add_spec`].
     pub(crate) fn repeat_spec(&mut self, spec: &Arc<JobSpec>) {
-        self.repeats.push((spec.uid, Arc::as_ptr(spec).addr()));
+        self.repeats.push(Arc::clone(spec));
     }
 
     fn refer(&mut self, uid: u32, number: usize) -> Digest {
         if let Some(at) = self.parts[number].entry {
-            let ((owner, _), entry) = &mut self.entries[at];
+            let ((owner, digest), entry) = &mut self.entries[at];
             self.has_part_of_two_users |= *owner != uid;
             entry.references += 1;
-            return entry.digest;
+            return *digest;
         }
         let child = self.parts[number].child.map(|child| self.refer(uid, child));
         self.parts[number].entry = Some(self.entries.len());
@@ -57,8 +76,8 @@ impl PoolLoader {
     }
 
     fn add(&mut self, uid: u32, part: Part, children: &[Digest]) -> Digest {
-        let (digest, bytes) = (part.digest(children), part.bytes());
-        self.entries.push((part.key(uid), Entry { part, digest, bytes, references: 1 }));
+        let digest = part.digest(children);
+        self.entries.push(((uid, digest), Entry::new(part)));
         digest
     }
 
@@ -66,23 +85,16 @@ impl PoolLoader {
     /// equal parts, or shares one with another user.
     pub(crate) fn fill(self, pool: &mut Pool) -> bool {
         let Self { mut entries, repeats, has_part_of_two_users, .. } = self;
-        let by_digest = |((uid, address), entry): &(Key, Entry)| ((*uid, entry.digest), *address);
-        let mut addresses: Vec<_> = entries.iter().map(by_digest).collect();
-        addresses.sort_unstable();
-        if has_part_of_two_users || addresses.array_windows().any(|[one, next]| one.0 == next.0) {
-            return false;
-        }
-        for ((uid, _), entry) in &entries {
-            pool.totals.count(*uid, entry.bytes, true);
-            entry.part.texts(*uid).for_each(|key| pool.texts.acquire(&key));
-        }
+        // The parts are read in the order in which they lie in memory.
+        let texts = Vec::from_iter(entries.iter().flat_map(|((uid, _), it)| it.part.texts(*uid)));
         // In key order, each insertion follows the path of the one before, which is in the cache.
         entries.sort_unstable_by_key(|(key, _)| *key);
-        pool.entries.extend(entries);
-        pool.addresses.extend(addresses);
-        for key in repeats {
-            pool.refer(key);
+        if has_part_of_two_users || entries.array_windows().any(|[one, next]| one.0 == next.0) {
+            return false;
         }
+        texts.iter().for_each(|key| pool.texts.acquire(key));
+        entries.into_iter().for_each(|(key, entry)| pool.insert(key, entry));
+        repeats.into_iter().for_each(|spec| drop(pool.acquire(spec)));
         true
     }
 }

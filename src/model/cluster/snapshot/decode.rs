@@ -152,7 +152,7 @@ impl SnapshotDecoder {
                 let spec = job.spec_mut();
                 (spec.requests, spec.streams, spec.mail) = (requests, streams, mail);
                 spec.batch = batch.map(|number| self.batch(number)).transpose()?;
-                self.parts.add_spec(&job.spec, numbers.into_iter().chain(batch).map(position));
+                self.parts.add_spec(&mut job.spec, numbers.into_iter().chain(batch).map(position));
             }
         }
         match self.cluster().jobs.insert_unpooled(Arc::new(job)) {

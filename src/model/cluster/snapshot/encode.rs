@@ -128,7 +128,7 @@ impl SnapshotEncoder {
             Part::Mail(mail) => Record::Mail(mail),
             Part::Environment(entries) => Record::Environment(entries),
             Part::Batch(batch) => self.batch_record(uid, &batch, chunk),
-            Part::Spec(_) => unreachable!("a spec is stored in its first job"),
+            Part::Spec(_) | Part::Template(_) => unreachable!("a spec is stored in its first job"),
         };
         put(&record, chunk);
         let number = self.parts.len() as PartNumber;

@@ -7,7 +7,9 @@ use flurm_base::JobId;
 use super::{LENGTH_BYTES, Record, SnapshotDecoder, SnapshotEncoder, Spec};
 use crate::codec::{self, HEADER_BYTES, KIND_SNAPSHOT};
 use crate::test_support::{ALICE, Fixture, spec};
-use crate::{ArrayRequest, Batch, Cluster, JobChanges, JobSpec, Operation, TaskAct, TaskSet};
+use crate::{
+    ArrayRequest, Batch, Cluster, JobChanges, JobSpec, Operation, TaskAct, TaskSet, job_spec,
+};
 
 const LARGE: usize = 100_000;
 
@@ -30,7 +32,8 @@ fn divided_array() -> Fixture {
     let mut fixture = Fixture::new(1);
     let tasks = |text| TaskSet::parse(text, 1001).unwrap();
     let array = ArrayRequest { tasks: tasks("0-50"), running_max: None, step: 1 };
-    let array = fixture.try_submit(JobSpec { array: Some(Box::new(array)), ..large("") }).unwrap();
+    let array =
+        fixture.try_submit(job_spec! { array: Some(Box::new(array)), ..large("") }).unwrap();
     let act = TaskAct::Update(Box::new(JobChanges { nice: Some(1), ..JobChanges::default() }));
     fixture.apply(
         &Operation::OfTasks { by: ALICE, array, tasks: Some(tasks("1-50")), act }.at(fixture.now),

@@ -5,7 +5,7 @@ use flurm_base::JobId;
 use crate::test_support::{ALICE, Fixture, spec};
 use crate::{
     ArrayRequest, Errno, JobBase, JobChanges, JobSpec, Operation, PriorityChange, Reason, Reply,
-    StartRefusal, TaskAct, TaskSet,
+    StartRefusal, TaskAct, TaskSet, job_spec,
 };
 
 fn tasks(text: &str) -> TaskSet {
@@ -14,7 +14,7 @@ fn tasks(text: &str) -> TaskSet {
 
 fn array(text: &str, running_max: Option<u32>) -> JobSpec {
     let array = Some(ArrayRequest { tasks: tasks(text), running_max, step: 1 });
-    JobSpec { array: array.map(Box::new), ..spec() }
+    job_spec! { array: array.map(Box::new), ..spec() }
 }
 
 impl Fixture {
@@ -302,7 +302,7 @@ fn a_partition_without_suitable_nodes_does_not_count_as_unavailable() {
         let Fixture { cluster, now } = Fixture::at(version, 2);
         let partitions = vec![cluster.partition_default().expect("one").conf.name.clone()];
         let mut spec =
-            JobSpec { features: Some("nowhere".into()), partitions, ..array("1-2", None) };
+            job_spec! { features: Some("nowhere".into()), partitions, ..array("1-2", None) };
         spec.size.nodes_min = 1;
         let usage = cluster.usage_at_submission(now);
         let trial = cluster

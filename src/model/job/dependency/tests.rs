@@ -6,6 +6,7 @@ use super::Dependencies;
 use crate::test_support::{ALICE, Fixture, ROOT, spec};
 use crate::{
     ArrayRequest, Cluster, Errno, JobBase, JobChanges, JobSpec, Reason, Refusal, Reply, TaskSet,
+    job_spec,
 };
 
 fn after(text: &str) -> JobSpec {
@@ -98,7 +99,7 @@ fn failure_satisfies_some_and_leaves_others_waiting_for_ever() {
 fn kill_on_invalid_dependency_cascades() {
     let mut fixture = Fixture::new(2);
     let first = fixture.submits();
-    let kills = JobSpec { kill_on_invalid_dependency: Some(true), ..after("afterok:1") };
+    let kills = job_spec! { kill_on_invalid_dependency: Some(true), ..after("afterok:1") };
     let second = fixture.try_submit(kills.clone()).expect("accepted");
     let mut third = kills;
     third.requests.dependency = Some("afterok:2".to_owned());
@@ -282,7 +283,7 @@ fn dependency_on_an_unknown_job_is_satisfied() {
 fn the_outcome_of_an_unknown_job_is_refused_from_23_02_on() {
     let mut fixture = Fixture::at(18, 2);
     let accepts = |fixture: &mut Fixture, client_release, text| {
-        fixture.try_submit(JobSpec { client_release, ..after(text) }).is_ok()
+        fixture.try_submit(job_spec! { client_release, ..after(text) }).is_ok()
     };
     assert!(accepts(&mut fixture, 39 << 8, "afterok:4711"), "the rule of cluster version 18");
     for version in [19, crate::FORMAT_VERSION] {

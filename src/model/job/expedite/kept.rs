@@ -10,7 +10,7 @@ use flurm_base::hostlist::{self};
 use flurm_base::{JobId, Span, Time};
 
 use crate::job::details::{KeptNodes, node_names};
-use crate::{Cluster, Hold, Job, JobBase, JobSpec, Node, NodeName, Reservation};
+use crate::{Cluster, Hold, Job, JobBase, JobSpec, Node, NodeName, Reservation, job_spec};
 
 impl Job {
     pub(crate) fn has_kept_nodes(&self) -> bool {
@@ -65,7 +65,7 @@ impl Cluster {
         });
         required.extend(job.spec.nodes_required.iter().cloned());
         let spec =
-            JobSpec { nodes_required: required.into_iter().collect(), ..(*job.spec).clone() };
+            job_spec! { nodes_required: required.into_iter().collect(), ..(*job.spec).clone() };
         // An operator may have changed the request meanwhile.
         let most = spec.size.nodes_max.map_or(usize::MAX, |most| most as usize);
         Some(spec).filter(|spec| spec.nodes_required.len() <= most && !spec.chooses_among_nodes())

@@ -6,6 +6,7 @@ use super::lease::witness_offsets;
 use crate::test_support::{ALICE, Fixture, config, facts, name, spec};
 use crate::{
     ClusterAct, JobChanges, JobSpec, LeaseHolder, NodeFacts, Operation, Reason, Reply, Size,
+    job_spec,
 };
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
@@ -36,7 +37,7 @@ fn cluster(version: &str) -> Fixture {
 
 fn start(fixture: &mut Fixture, nodes: &[&str], change: impl FnOnce(&mut JobSpec)) -> JobId {
     let mut spec =
-        JobSpec { size: Size { nodes_min: nodes.len() as u32, ..spec().size }, ..spec() };
+        job_spec! { size: Size { nodes_min: nodes.len() as u32, ..spec().size }, ..spec() };
     spec.requests.bitflags |= JobSpec::EXPEDITED_REQUEUE;
     change(&mut spec);
     let job = fixture.try_submit(spec).unwrap();
@@ -108,7 +109,7 @@ fn a_job_keeps_its_healthy_nodes_for_a_time_and_its_restarts_are_bounded() {
     let required = |after| {
         let request = fixture.cluster.restart_request(fixture.job(job), fixture.now + after);
         let kept = fixture.cluster.restart_reservations(fixture.now + after).count();
-        (request.map(|spec| spec.nodes_required), kept)
+        (request.map(|spec| spec.nodes_required.clone()), kept)
     };
     assert_eq!(required(Span::secs(59)), (Some(vec![name("n1"), name("n3")]), 1));
     assert_eq!(required(Span::secs(60)), (None, 0));

@@ -5,7 +5,7 @@ use flurm_base::{JobId, RequestKey, Span};
 use crate::test_support::{ALICE, Fixture, ROOT, facts, name, spec};
 use crate::{
     Errno, JobChanges, JobSpec, Limit, NodeFacts, NodeStateChange, Operation, PowerStep,
-    PriorityChange, Reason, Reply, RequeueFlags, StartRefusal, TaskAct, Warning,
+    PriorityChange, Reason, Reply, RequeueFlags, StartRefusal, TaskAct, Warning, job_spec,
 };
 
 fn submit(fixture: &mut Fixture, specs: Vec<JobSpec>) -> Reply {
@@ -20,7 +20,7 @@ fn submit(fixture: &mut Fixture, specs: Vec<JobSpec>) -> Reply {
 /// A leader with a script and two components without.
 fn three() -> Vec<JobSpec> {
     let led = JobSpec { batch: None, ..spec() };
-    vec![JobSpec { requeue: Some(true), ..spec() }, led.clone(), led]
+    vec![job_spec! { requeue: Some(true), ..spec() }, led.clone(), led]
 }
 
 fn submitted() -> (Fixture, Vec<JobId>) {

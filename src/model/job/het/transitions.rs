@@ -271,9 +271,9 @@ impl Cluster {
             let Some(other) = self.jobs.get(&member) else { continue };
             match (base, runs(other)) {
                 (JobBase::Pending, _) => {
-                    let Job { reason, ref failed_node, .. } = self.jobs[&id];
+                    let Job { reason, ref run, .. } = self.jobs[&id];
                     if runs(other) && self.version() >= CLUSTER_VERSION_DETAILS {
-                        let failed_node = failed_node.clone();
+                        let failed_node = run.failed_node.clone();
                         self.change_job(cx.at, member, |job, _| job.failed_node = failed_node);
                     }
                     self.requeue_component(cx, member, reason);

@@ -3,12 +3,12 @@
 use flurm_base::{JobId, Time};
 
 use crate::test_support::{ALICE, Fixture, NODE_CPUS, name, spec};
-use crate::{Errno, JobSpec, Limit, Operation, Order, Reply, Size};
+use crate::{Errno, Limit, Operation, Order, Reply, Size, job_spec};
 
 fn whole(fixture: &mut Fixture) -> JobId {
     let size = Size { cpus_min: NODE_CPUS, ..spec().size };
     fixture
-        .try_submit(JobSpec { size, time_limit: Some(Limit::Max(10)), ..spec() })
+        .try_submit(job_spec! { size, time_limit: Some(Limit::Max(10)), ..spec() })
         .expect("accepted")
 }
 

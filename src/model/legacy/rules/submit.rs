@@ -68,7 +68,7 @@ pub(crate) fn resolve_association(
 /// Below version 20, whose scheduler multiplies `--ntasks-per-node` itself.
 pub(crate) fn complete_request(cluster: &Cluster, spec: &mut JobSpec) -> Result<(), Refusal> {
     if spec.requests.bitflags & NTASKS_SET == 0 && spec.size.tasks_per_tres.is_none() {
-        spec.size.tasks.take_if(|_| spec.size.tasks_per_node.is_some());
+        spec.size.tasks = spec.size.tasks.filter(|_| spec.size.tasks_per_node.is_none());
     }
     spec.requests.clear_details();
     cluster.check_gres_types(spec)
@@ -89,11 +89,11 @@ impl Cluster {
         if !requested.iter().any(|request| request.name == "gpu") {
             return;
         }
-        let requests = &mut spec.requests;
-        if requests.cpus_per_tres.is_none() && spec.size.cpus_per_task.is_none() {
+        let (requests, size) = (&mut spec.requests, &spec.template.size);
+        if requests.cpus_per_tres.is_none() && size.cpus_per_task.is_none() {
             requests.cpus_per_tres = cpus.map(|count| format!("gpu:{count}"));
         }
-        if requests.mem_per_tres.is_none() && spec.size.memory.is_none() {
+        if requests.mem_per_tres.is_none() && size.memory.is_none() {
             requests.mem_per_tres = memory_mb.map(|count| format!("gpu:{count}"));
         }
     }

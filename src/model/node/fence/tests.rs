@@ -4,8 +4,8 @@ use flurm_base::{JobId, Span, Time};
 
 use crate::test_support::{ALICE, Fixture, config, name, spec};
 use crate::{
-    Cluster, Errno, FenceKind, JobSpec, NodeStateChange, Operation, PowerStep, Refusal, Reply,
-    Requests,
+    Cluster, Errno, FenceKind, NodeStateChange, Operation, PowerStep, Refusal, Reply, Requests,
+    job_spec,
 };
 
 fn node(fixture: &Fixture) -> &crate::Node {
@@ -51,7 +51,7 @@ fn a_job_that_will_not_run_again_ends_and_frees_its_licenses() {
     let mut fixture = configured(|config| config.settings.licenses = vec![("cad".into(), 1)]);
     let requests = Requests { licenses: Some("cad".into()), ..Requests::default() }.into();
     let job =
-        fixture.try_submit(JobSpec { requeue: Some(false), requests, ..spec() }).expect("valid");
+        fixture.try_submit(job_spec! { requeue: Some(false), requests, ..spec() }).expect("valid");
     fixture.starts(job, &["n1"]);
     fixture.times_out("n1");
     lose(&mut fixture);

@@ -4,8 +4,8 @@ use flurm_base::JobId;
 
 use crate::test_support::{ALICE, Fixture, ROOT, config, facts, name, spec};
 use crate::{
-    Errno, InitialState, JobSpec, Limit, NodeChanges, NodeFacts, NodeFlags, NodeStateChange,
-    Operation, PowerProgram, PowerStep, Reply, ReturnToService, Size, next_states,
+    Errno, InitialState, Limit, NodeChanges, NodeFacts, NodeFlags, NodeStateChange, Operation,
+    PowerProgram, PowerStep, Reply, ReturnToService, Size, job_spec, next_states,
 };
 
 /// A cluster that powers nodes down after five minutes.
@@ -156,7 +156,7 @@ fn a_job_whose_node_fails_to_boot_runs_the_epilog_on_the_others() {
     fixture.passes(31);
     apply_due(&mut fixture);
     let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
-    let job = fixture.try_submit(JobSpec { size, requeue: Some(false), ..spec() }).unwrap();
+    let job = fixture.try_submit(job_spec! { size, requeue: Some(false), ..spec() }).unwrap();
     fixture.starts(job, &["n1", "n2"]);
     apply_due(&mut fixture);
     fixture.passes(61);
@@ -242,7 +242,7 @@ fn a_job_that_is_cancelled_while_its_nodes_boot_leaves_nothing_behind() {
     fixture.passes(31);
     apply_due(&mut fixture);
     let size = Size { nodes_min: 2, cpus_min: 2, ..spec().size };
-    let job = fixture.try_submit(JobSpec { size, ..spec() }).expect("accepted");
+    let job = fixture.try_submit(job_spec! { size, ..spec() }).expect("accepted");
     fixture.starts(job, &["n1", "n2"]);
     fixture.cancels(job, ALICE);
     assert_eq!(

@@ -5,7 +5,7 @@ use flurm_base::{JobId, Span};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     Cluster, Command, JobSpec, Operation, PartitionName, PreemptMode, PreemptType, Preemption,
-    Rank, Ranks, Reply,
+    Rank, Ranks, Reply, job_spec,
 };
 
 /// Partition `short` preempts `main`.
@@ -26,7 +26,7 @@ fn fixture(mode: PreemptMode, grace_s: u32, exempt: Span) -> Fixture {
 
 fn urgent(fixture: &mut Fixture) -> JobId {
     let partitions = vec![PartitionName::from("short")];
-    fixture.try_submit(JobSpec { partitions, ..spec() }).expect("accepted")
+    fixture.try_submit(job_spec! { partitions, ..spec() }).expect("accepted")
 }
 
 fn preempt(fixture: &Fixture, job: JobId, victims: &[JobId]) -> Command {
@@ -59,7 +59,7 @@ fn a_cancelled_victim_holds_resources_until_its_node_confirms() {
 fn a_requeued_victim_gets_a_new_attempt_and_one_that_cannot_run_twice_ends() {
     let mut fixture = fixture(PreemptMode::Requeue, 0, Span(0));
     let victim = fixture.runs("n1");
-    let once = fixture.try_submit(JobSpec { requeue: Some(false), ..spec() }).expect("accepted");
+    let once = fixture.try_submit(job_spec! { requeue: Some(false), ..spec() }).expect("accepted");
     fixture.starts(once, &["n2"]);
     let (job, first) = (urgent(&mut fixture), fixture.attempt(victim));
     assert_eq!(preempts(&mut fixture, job, &[victim, once]), Reply::Done);
@@ -128,7 +128,7 @@ fn qos_overrides_preempt_mode_and_times() {
     config.settings.preemption = Preemption { kind, mode, ..Preemption::default() };
     config.settings.accounting.associations = parsed.associations;
     assert_eq!(fixture.configure(config), Reply::Done);
-    let of = |qos: &str| JobSpec { qos: Some(qos.into()), requeue: Some(true), ..spec() };
+    let of = |qos: &str| job_spec! { qos: Some(qos.into()), requeue: Some(true), ..spec() };
     let victim = fixture.try_submit(of("normal")).expect("accepted");
     fixture.starts(victim, &["n1"]);
     let job = fixture.try_submit(of("urgent")).expect("accepted");
@@ -188,7 +188,7 @@ fn all_components_of_a_hetjob_can_be_victims() {
     for (mode, state) in [(PreemptMode::Cancel, "Preempted"), (PreemptMode::Requeue, "Pending")] {
         let mut fixture = fixture(mode, 0, Span(0));
         let specs =
-            vec![JobSpec { requeue: Some(true), ..spec() }, JobSpec { batch: None, ..spec() }];
+            vec![job_spec! { requeue: Some(true), ..spec() }, JobSpec { batch: None, ..spec() }];
         fixture.apply(
             &Operation::SubmitHet { key: None, by: ALICE, specs, client: None, submit_key: None }
                 .at(fixture.now),

@@ -6,6 +6,7 @@ use super::{CoreMap, CoreRequest, CoreUse, Spread};
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     AllocClient, Config, Errno, JobSpec, NodeConf, Operation, Reply, SelectUnit, Size, StepSpec,
+    job_spec,
 };
 
 /// Nodes of two sockets with two cores of two threads.
@@ -103,7 +104,7 @@ fn steps_divide_the_cores_of_their_job() {
         release: 0x2d00,
     };
     let size = Size { cpus_min: 6, ..spec().size };
-    let spec = Box::new(JobSpec { batch: None, size, ..spec() });
+    let spec = Box::new(job_spec! { batch: None, size, ..spec() });
     let at = fixture.now;
     let ask = Operation::Allocate {
         key: None,

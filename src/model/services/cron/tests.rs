@@ -4,7 +4,7 @@ use flurm_base::{Time, Zone, calendar};
 
 use super::Cron;
 use crate::test_support::{ALICE, Fixture, spec};
-use crate::{Errno, Hold, JobSpec, Operation, Reason, Refusal, Reply};
+use crate::{Errno, Hold, JobSpec, Operation, Reason, Refusal, Reply, job_spec};
 
 fn at(text: &str) -> Time {
     calendar::parse(text).unwrap()
@@ -39,7 +39,7 @@ fn sets(fixture: &mut Fixture, text: Option<&str>, specs: Vec<JobSpec>) -> Reply
 
 fn each_minute() -> JobSpec {
     let cron = Cron { text: String::from("* * * * *"), lines: (3, 4), ..Cron::default() };
-    JobSpec { cron: Some(Box::new(cron)), ..spec() }
+    job_spec! { cron: Some(Box::new(cron)), ..spec() }
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn a_cancelled_job_disables_its_lines_and_a_bad_one_leaves_all_as_it_was() {
     let Reply::Crontab { jobs } = sets(&mut fixture, Some("a"), vec![each_minute()]) else {
         panic!("refused");
     };
-    let bad = JobSpec { partitions: vec!["none".into()], ..each_minute() };
+    let bad = job_spec! { partitions: vec!["none".into()], ..each_minute() };
     let reply = sets(&mut fixture, Some("b"), vec![each_minute(), bad]);
     let Reply::CrontabRefused { lines, refusal } = reply else { panic!("{reply:?}") };
     assert_eq!((lines, refusal.errno), ((3, 4), Errno::InvalidPartitionName));

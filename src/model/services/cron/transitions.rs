@@ -4,7 +4,7 @@ use flurm_base::{JobId, Time};
 
 use super::{CRON_JOB, Crontab};
 use crate::cluster::apply::{Context, Outcome};
-use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Reply};
+use crate::{Actor, Cluster, Errno, Event, Job, JobBase, JobSpec, Refusal, Reply, job_spec};
 
 /// Cancels jobs of crontabs too (slurm.h, `KILL_CRON`).
 pub const KILL_CRON: u16 = 1 << 12;
@@ -75,7 +75,7 @@ impl Cluster {
         let begin = spec.cron.as_ref().and_then(|cron| cron.next(at, &self.settings.zone));
         let text = "the schedule never matches a date";
         let begin = begin.ok_or_else(|| Refusal::new(Errno::InvalidTimeValue, text))?;
-        let mut spec = JobSpec { begin: Some(begin), requeue: Some(true), ..spec.clone() };
+        let mut spec = job_spec! { begin: Some(begin), requeue: Some(true), ..spec.clone() };
         spec.requests.bitflags |= CRON_JOB;
         self.resolve_component(at, &spec)
     }

@@ -4,12 +4,12 @@ use flurm_base::{JobId, Span};
 
 use super::mail_types;
 use crate::test_support::{ALICE, Fixture, spec};
-use crate::{JobBase, JobSpec, Limit, Mail, Operation, Reply};
+use crate::{JobBase, Limit, Mail, Operation, Reply, job_spec};
 
 fn submits(fixture: &mut Fixture, types: u16) -> JobId {
     let time_limit = Some(Limit::Max(10));
     let mail = Mail { types, user: None };
-    fixture.try_submit(JobSpec { mail: mail.into(), time_limit, ..spec() }).expect("accepted")
+    fixture.try_submit(job_spec! { mail: mail.into(), time_limit, ..spec() }).expect("accepted")
 }
 
 fn sent(fixture: &mut Fixture, job: JobId, kind: u16) -> Reply {

@@ -4,7 +4,7 @@ use flurm_base::JobId;
 
 use super::{JobProgram, ProgramRules};
 use crate::test_support::{ALICE, Fixture, config, spec};
-use crate::{JobFlags, Operation, Reply};
+use crate::{JobFlags, Operation, Reply, job_spec};
 
 fn fixture() -> Fixture {
     let mut fixture = Fixture::new(1);
@@ -47,7 +47,7 @@ fn a_job_begins_after_its_prolog_and_is_over_after_its_epilog() {
 fn a_failed_prolog_queues_the_job_again_or_ends_it() {
     let mut fixture = fixture();
     let again = fixture.submits();
-    let once = fixture.try_submit(crate::JobSpec { requeue: Some(false), ..spec() }).unwrap();
+    let once = fixture.try_submit(job_spec! { requeue: Some(false), ..spec() }).unwrap();
     for job in [again, once] {
         fixture.starts(job, &["n1"]);
         assert_eq!(ran(&mut fixture, job, JobProgram::Prolog, true), Reply::Done);
@@ -70,7 +70,7 @@ fn a_job_in_its_prolog_fails_with_a_node_and_runs_no_node_epilog() {
     let details = crate::SettingDetails { has_epilog: true, ..Default::default() };
     fixture.apply(&Operation::ReplaceSettingDetails { details: details.into() }.at(fixture.now));
     let size = crate::Size { nodes_min: 2, cpus_min: 2, ..spec().size };
-    let spec = crate::JobSpec { size, requeue: Some(false), kill_on_node_fail: false, ..spec() };
+    let spec = job_spec! { size, requeue: Some(false), kill_on_node_fail: false, ..spec() };
     let job = fixture.try_submit(spec).unwrap();
     fixture.starts(job, &["n1", "n2"]);
     fixture.times_out("n2");

@@ -6,7 +6,7 @@ use super::counts::{derive_cpus_per_node, derive_tasks, narrow, narrow32, nodes_
 use super::flags::CPUS_SET;
 use crate::{
     CLUSTER_VERSION_SHAPES, Cluster, JobDefaults, JobSpec, MEMORY_SET, Memory, OverSubscribe,
-    PartitionConf, Sharing, Size,
+    PartitionConf, Sharing, Size, job_spec,
 };
 
 /// A partition's memory rules and defaults per GPU. The default value changes no request.
@@ -83,7 +83,7 @@ impl PartitionMemory {
         }
         let was_split = size.cpus_per_task != spec.size.cpus_per_task
             && matches!(size.memory, Some(Memory::PerCpu(_)));
-        let mut spec = JobSpec { size, ..spec.clone() };
+        let mut spec = job_spec! { size, ..spec.clone() };
         if was_split && spec.requests.bitflags & CPUS_SET != 0 {
             spec.requests.tres_per_task = tres_per_task(&spec);
         }

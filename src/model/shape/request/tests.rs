@@ -4,13 +4,14 @@ use super::*;
 use crate::test_support::{ALICE, Fixture, config, spec};
 use crate::{
     Cluster, EnforcePartLimits, Errno, JobChanges, JobSpec, MEMORY_SET, Memory, Reply, Size,
+    job_spec,
 };
 
 /// The unresolved job of sbatch options, written as `name=value` words.
 fn unresolved(options: &str) -> JobSpec {
-    let mut job = JobSpec { size: Size::default(), ..spec() };
+    let mut job = job_spec! { size: Size::default(), ..spec() };
     for (name, value) in options.split(' ').filter_map(|word| word.split_once('=')) {
-        let (size, requests) = (&mut job.size, &mut *job.requests);
+        let (size, requests) = (&mut job.template.size, &mut *job.requests);
         let gpus = Some(format!("gres/gpu:{value}"));
         match name {
             "N" => {
@@ -40,7 +41,7 @@ fn unresolved(options: &str) -> JobSpec {
 
 fn job(options: &str) -> JobSpec {
     let mut job = unresolved(options);
-    resolve(&job.requests, &mut job.size).unwrap();
+    resolve(&job.requests, &mut job.template.size).unwrap();
     job
 }
 
@@ -111,7 +112,7 @@ fn contradictory_gres_options_are_refused() {
         "n=1 gpus=1 tres-per-task=gres/shard:1",
     ] {
         let mut job = unresolved(options);
-        let errno = resolve(&job.requests, &mut job.size).map_err(|refusal| refusal.errno);
+        let errno = resolve(&job.requests, &mut job.template.size).map_err(|refusal| refusal.errno);
         assert_eq!(errno, Err(Errno::InvalidGres), "{options}");
     }
 }
@@ -133,7 +134,7 @@ fn max_mem_per_cpu_adds_cpus() {
 
 #[test]
 fn max_mem_per_node_refuses_only_with_enforced_limits() {
-    let large = JobSpec { partitions: vec!["short".into()], ..job("mem=5000") };
+    let large = job_spec! { partitions: vec!["short".into()], ..job("mem=5000") };
     let mut fixture = limited_cluster(EnforcePartLimits::No);
     assert_eq!(size_in(&fixture, "short", &large), None);
     assert!(size_in(&fixture, "short", &job("n=4 mem-per-cpu=2000")).is_some());

@@ -6,7 +6,7 @@ use super::gres_counts::reconcile;
 use crate::job::update::{changed_request, changed_spec};
 use crate::{
     CLUSTER_VERSION_DETAILS, CLUSTER_VERSION_LIMITS, Cluster, Errno, GresRequest, Job, JobBase,
-    JobChanges, JobSpec, MEMORY_SET, Refusal, Size, TresChanges, legacy,
+    JobChanges, JobSpec, MEMORY_SET, Refusal, Size, TresChanges, job_spec, legacy,
 };
 
 impl Cluster {
@@ -16,7 +16,7 @@ impl Cluster {
     /// If the new counts contradict each other.
     pub fn updated_request(&self, job: &Job, changes: &JobChanges) -> Result<JobSpec, Refusal> {
         let partitions = changes.partitions.as_ref().unwrap_or(&job.partitions).clone();
-        Ok(JobSpec { partitions, ..self.resolve_update(job, changes)? })
+        Ok(job_spec! { partitions, ..self.resolve_update(job, changes)? })
     }
 
     /// Like [`Self::updated_request`], but leaves the list of partitions to the caller.
@@ -101,7 +101,7 @@ pub(crate) fn follow_counts(spec: &mut JobSpec, changes: &JobChanges) -> Result<
         if spec.requests.cpus_per_tres.is_some() && changes.cpus.is_none() {
             spec.size.cpus_min = 1;
         }
-        reconcile(&spec.requests, &mut spec.size)?;
+        reconcile(&spec.requests, &mut spec.template.size)?;
     }
     if changes.moves_tasks() {
         spec.requests.details.set_task_hosts(None);

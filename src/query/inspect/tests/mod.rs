@@ -8,7 +8,7 @@ use flurm_base::{JobId, Span, Time};
 use flurm_ctld::{Identity, cluster_config};
 use flurm_model::{
     Actor, ArrayRequest, Batch, Cluster, Command, JobChanges, JobSpec, Limit, Memory, NodeFacts,
-    Operation, PriorityChange, Size, TaskAct, TaskSet,
+    Operation, PriorityChange, Size, TaskAct, TaskSet, job_spec,
 };
 use serde_json::{Value, json};
 
@@ -55,7 +55,7 @@ fn spec(uid: u32, name: &str, cpus: u32, minutes: u32) -> JobSpec {
     let script = "#!/bin/sh\necho SECRET\n".to_owned();
     let environment = vec!["TOKEN=SECRET".to_owned()].into();
     let memory = Some(Memory::PerCpu(100));
-    JobSpec {
+    job_spec! {
         name: name.to_owned(),
         uid,
         user_name: Some(user_name(uid)),
@@ -111,8 +111,8 @@ impl Site {
         let array = Box::new(ArrayRequest { tasks: tasks("1-10"), running_max: Some(2), step: 1 });
         site.submit(spec(ALICE, "train", 12, 60));
         site.submit(spec(BOB, "Eval run", 2, 10));
-        site.submit(JobSpec { array: Some(array), ..spec(BOB, "sweep", 1, 5) });
-        site.submit(JobSpec { partitions: vec!["cellar".into()], ..spec(BOB, "hidden", 1, 120) });
+        site.submit(job_spec! { array: Some(array), ..spec(BOB, "sweep", 1, 5) });
+        site.submit(job_spec! { partitions: vec!["cellar".into()], ..spec(BOB, "hidden", 1, 120) });
         let specs =
             vec![spec(ALICE, "het", 1, 30), JobSpec { batch: None, ..spec(ALICE, "het", 3, 30) }];
         site.apply(

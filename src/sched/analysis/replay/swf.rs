@@ -5,7 +5,7 @@
 //! numbers are site-specific, so all jobs go to the default partition.
 
 use flurm_base::{Span, Time};
-use flurm_model::{JobSpec, Limit, Memory, Size};
+use flurm_model::{JobSpec, Limit, Memory, Size, job_spec};
 
 use super::RecordedJob;
 
@@ -133,7 +133,7 @@ fn job(columns: &[i64; COLUMNS], begun: Time) -> Result<Option<RecordedJob>, Fau
         memory: memory.map(|kb| Memory::PerCpu(kb.div_ceil(1_024).into())),
         ..Size::default()
     };
-    let spec = JobSpec {
+    let spec = job_spec! {
         uid: positive(USER).unwrap_or(u32::MAX),
         gid: positive(GROUP).unwrap_or(u32::MAX),
         user_name: Some(format!("user{}", columns[USER])),

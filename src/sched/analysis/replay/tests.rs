@@ -3,7 +3,7 @@
 use flurm_base::{Span, Time};
 use flurm_model::{
     Config, JobSpec, Limit, Memory, NodeConf, NodeName, PartitionConf, PartitionName, Settings,
-    Size,
+    Size, job_spec,
 };
 
 use crate::{Milestone, Prerequisites, RecordedJob, Replay, ReplayOutcome, replay};
@@ -36,7 +36,7 @@ pub(crate) fn job(after_s: i64, tasks: u32, ran_s: u64) -> RecordedJob {
     let memory = Some(Memory::PerNode(1));
     let size = Size { tasks: Some(tasks), cpus_min: tasks, memory, ..Size::default() };
     let time_limit = Some(Limit::Max(10));
-    let spec = JobSpec { uid: 1_000, gid: 1_000, time_limit, size, ..JobSpec::default() };
+    let spec = job_spec! { uid: 1_000, gid: 1_000, time_limit, size, ..JobSpec::default() };
     let arrived = Time::from_secs(BEGIN.secs() + after_s);
     RecordedJob { arrived, started: None, ran: Span::secs(ran_s), spec }
 }

@@ -9,6 +9,7 @@ use flurm_base::JobId;
 use flurm_model::shape::allocation::request_in;
 use flurm_model::{
     Cluster, Hold, Job, JobSpec, Limit, LimitUsage, PriorityCalculator, Reason, Reservation,
+    job_spec,
 };
 
 use super::{Evaluator, Traces};
@@ -169,9 +170,11 @@ impl<'a> Pass<'a> {
                 .reason_in(spec, conf)
                 .filter(|it| *it != Reason::PartitionTimeLimit || !job.time_limit_fixed)
         };
-        let shortest = spec.time_min.map(|minutes| JobSpec {
-            time_limit: Some(Limit::Max(minutes)),
-            ..JobSpec::clone(&job.spec)
+        let shortest = spec.time_min.map(|minutes| {
+            job_spec! {
+                time_limit: Some(Limit::Max(minutes)),
+                ..JobSpec::clone(&job.spec)
+            }
         });
         let whole = reject_reason(&job.spec);
         let reject_reasons = [whole, shortest.as_ref().map_or(whole, reject_reason)];

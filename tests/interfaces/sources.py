@@ -87,7 +87,7 @@ def metrics(root: Path) -> Iterator[Fact]:
 
 
 def json_literals(root: Path) -> Iterator[Fact]:
-    text = code(root, "src/bin/**/*.rs", "src/host/controller/**/*.rs")
+    text = code(root, "src/bin/**/*.rs", "src/whatif/**/*.rs", "src/host/controller/**/*.rs")
     for literal in re.findall(r"json!\(\{(.*?)\}\)", text, re.DOTALL):
         keys = re.findall(r'"(\w+)":', literal)
         yield from ((f"json object with {', '.join(keys)}", it) for it in keys)

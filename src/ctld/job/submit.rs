@@ -98,8 +98,7 @@ fn job(
     requests.reserve(desc.reservation.as_deref());
     let hosts = task_hosts(desc, submitter, &nodes_required)?;
     requests.details.set_task_hosts(hosts.map(str::to_owned));
-    let counts = crate::options::values::node_counts(desc)?;
-    requests.details.set_node_counts(counts);
+    requests.details.set_node_counts(crate::options::values::node_counts(desc)?);
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
     super::tres_bind::check(desc.tres_bind.as_deref(), submitter.client_release)?;
     let mut size = size(desc, &nodes_required)?;

@@ -34,7 +34,7 @@ pub struct Request<'a> {
     pub gather_s: u64,
     /// Whether `SlurmSchedLogFile` is set.
     pub has_scheduler_log: bool,
-    /// What the leader's slurm.conf forbids.
+    /// The restrictions in the leader's slurm.conf.
     pub restrictions: crate::Restrictions,
     /// The scheduler's start estimates for pending jobs.
     pub estimates: &'a StartEstimates,

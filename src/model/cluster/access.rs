@@ -1,5 +1,4 @@
-//! What the leader has learned about users' access: their groups, whether they exist, and their
-//! sign-outs from the dashboard.
+//! Replicated access state: users' groups, deleted users, and dashboard sign-outs.
 
 use std::collections::BTreeSet;
 

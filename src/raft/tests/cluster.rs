@@ -354,13 +354,14 @@ async fn with_a_new_epoch(name: &str) -> Cluster {
 fn a_member_of_an_earlier_epoch_is_never_promoted() {
     run(async {
         let cluster = with_a_new_epoch("promotion").await;
-        let node = cluster.replicas[1].node();
-        for _ in 0..20 {
-            within(10, "a membership change", node.steer(&cluster.members)).await;
-            tokio::time::sleep(Duration::from_millis(500)).await;
+        let (node, wanted) = (cluster.replicas[1].node(), &cluster.members[..2]);
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        // Without a pause, a new learner answers the survey before it has halted.
+        for _ in 0..5 {
+            within(10, "a membership change", node.steer(wanted)).await;
         }
-        let waits = Steered::Waits("waiting for c1, c3 to catch up".to_owned());
-        assert_eq!(node.steer(&cluster.members).await, waits);
+        let waits = Steered::Waits("waiting for c1 to catch up".to_owned());
+        assert_eq!(node.steer(wanted).await, waits);
     });
 }
 

@@ -108,7 +108,10 @@ impl Cluster {
         }
         open(dir, 0o755);
         open(&dir.join("work"), 0o1777);
-        let text = conf::slurm_conf(shape, dir, controller_port.first, node_port.first);
+        let mut text = conf::slurm_conf(shape, dir, controller_port.first, node_port.first);
+        let (srun_slot, srun_ports) =
+            shape.reserves_srun_ports.then(ports::hold_srun_range).unzip();
+        text.extend(srun_ports.map(|it| format!("SrunPortRange={}-{}\n", it.start(), it.end())));
         let first_node = conf::first_node(text.lines());
         fs::write(dir.join("slurm.conf"), text).expect("write slurm.conf");
         mixed::write_cgroup_conf(dir, shape.daemons);
@@ -124,7 +127,11 @@ impl Cluster {
             accounting,
             auth_slurm: shape.auth_slurm,
             keep_running: false,
-            _ports: [controller_port, node_port].into_iter().chain(storage_port).collect(),
+            _ports: [controller_port, node_port]
+                .into_iter()
+                .chain(storage_port)
+                .chain(srun_slot)
+                .collect(),
         };
         if let Some(port) = dbd_port {
             cluster.lay_out_storage(port + 1);

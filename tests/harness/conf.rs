@@ -26,6 +26,8 @@ pub struct ClusterSpec {
     pub partitions: Vec<String>,
     /// Whether to use auth/slurm instead of MUNGE.
     pub auth_slurm: bool,
+    /// Whether to reserve a `SrunPortRange` while this process runs.
+    pub reserves_srun_ports: bool,
     /// Additional parameters of the `NodeName=` line.
     pub node_words: String,
 }
@@ -45,6 +47,7 @@ impl ClusterSpec {
             lines: Vec::new(),
             partitions: Vec::new(),
             auth_slurm: false,
+            reserves_srun_ports: true,
             node_words: String::new(),
         };
         if against_slurm() { flurm.real() } else { flurm }

@@ -170,6 +170,8 @@ fn launch(
         // slurmdbd.conf has no default for the key.
         shape = shape.line(format!("AuthAltParameters=jwt_key=FOLDER/{JWT_KEY}"));
     }
+    // The cluster outlives this process.
+    shape.reserves_srun_ports = false;
     let mut site = match clusters {
         1 => Site::from(Cluster::lay_out(&shape, dir)),
         _ => Site::lay_out(&vec![shape; usize::from(clusters)], dir),

@@ -4,12 +4,12 @@
 //! kernel releases the reservation when its owner exits. Each search begins behind the last result:
 //! a step daemon or client that outlives its cluster must not reach the next one.
 //!
-//! The ranges avoid the recorders' fixed ports (17001 to 17005), those of `flurm dev up` (from 23000)
-//! and the ephemeral ones.
+//! The ranges of the daemons avoid the recorders' fixed ports (17001 to 17005), those of
+//! `flurm dev up` (from 23000) and the ephemeral ones.
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::{Mutex, PoisonError};
 
 /// Controller ports of tests.
@@ -18,6 +18,12 @@ pub const CONTROLLERS: Range<u16> = 10_000..17_000;
 pub const NODES: Range<u16> = 17_100..20_000;
 /// Ports of accounting daemons and database servers.
 pub const STORAGE: Range<u16> = 20_000..21_900;
+
+/// Each of these stands for one `SrunPortRange`, and is only held.
+const SRUN_SLOTS: Range<u16> = 22_000..22_064;
+/// The slots divide the ports from here to 65535 among them.
+const SRUN_FIRST: u16 = 32_768;
+const SRUN_PORTS: u16 = 512;
 
 const HOLDER: &str = "127.0.0.99";
 const USED: [&str; 5] = ["127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4", "127.0.0.5"];
@@ -49,6 +55,14 @@ pub fn hold(range: Range<u16>, count: u16) -> Held {
         }
     }
     panic!("no {count} consecutive ports are free in {range:?}")
+}
+
+/// Reserves a `SrunPortRange`. Daemons also write to the port of an srun that has just exited. The
+/// srun of another cluster must not have taken it, or it prints an error.
+pub fn hold_srun_range() -> (Held, RangeInclusive<u16>) {
+    let slot = hold(SRUN_SLOTS, 1);
+    let first = SRUN_FIRST + (slot.first - SRUN_SLOTS.start) * SRUN_PORTS;
+    (slot, first..=first + (SRUN_PORTS - 1))
 }
 
 fn held(port: u16) -> Option<TcpListener> {

@@ -65,7 +65,8 @@ fn shape(script: &str) -> ClusterSpec {
     // A backfill pass changes what Slurm shows of pending jobs, so none may run at an arbitrary
     // point of a script.
     let backfill_s = if script.lines().any(|line| line == "backfill") { 1 } else { 10_800 };
-    ClusterSpec::small()
+    // Reserved ranges would differ between the two sides.
+    ClusterSpec { reserves_srun_ports: !script.contains("show config"), ..ClusterSpec::small() }
         .line(format!("SchedulerParameters=sched_interval=1,bf_interval={backfill_s}"))
         .line("Licenses=tool:4")
         .line("MinJobAge=3600")

@@ -188,7 +188,7 @@ fn memory(cluster: &Cluster, client: &Client, name: &str, figures: &mut Figures)
 
 fn measured(real: bool) -> Figures {
     let shape = |nodes| {
-        let shape = ClusterSpec::small().nodes(nodes).cpus(CPUS).memory(32_000);
+        let shape = ClusterSpec::small().default_timeout().nodes(nodes).cpus(CPUS).memory(32_000);
         if real { shape.real() } else { shape }
     };
     let mut figures = Figures::default();

@@ -50,7 +50,8 @@ struct Turn {
 
 /// Starts a cluster in which no job can run.
 fn start(ratio: Option<f64>, collector: &Collector) -> Cluster {
-    let mut shape = ClusterSpec::replicated().nodes(1).line("MaxJobCount=1000000");
+    let mut shape =
+        ClusterSpec::replicated().default_timeout().nodes(1).line("MaxJobCount=1000000");
     if ratio.is_some() {
         shape = shape.line(METRICS);
     }

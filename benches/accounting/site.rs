@@ -25,7 +25,7 @@ impl Site {
             _ => (ClusterSpec::small(), None),
         };
         let name = format!("flurm-bench-{}-{}", std::process::id(), kind.name());
-        let shape = shape.nodes(1).accounting(kind).line("MaxJobCount=100000");
+        let shape = shape.default_timeout().nodes(1).accounting(kind).line("MaxJobCount=100000");
         let cluster = Cluster::lay_out(&shape, &std::env::temp_dir().join(name));
         let database = server.map(|server| (server, start_database(&cluster, server)));
         let site = Self { cluster, database };

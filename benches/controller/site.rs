@@ -65,7 +65,11 @@ impl Site {
             System::FlurmThree => ClusterSpec::replicated(),
             System::FlurmOne => ClusterSpec::small(),
         };
-        shape = shape.nodes(1).cpus(1).line(format!("MaxJobCount={}", jobs + SPARE_JOBS));
+        shape = shape
+            .default_timeout()
+            .nodes(1)
+            .cpus(1)
+            .line(format!("MaxJobCount={}", jobs + SPARE_JOBS));
         if variant == Variant::Workflow {
             shape = MULTIFACTOR.into_iter().fold(shape, ClusterSpec::line);
         }

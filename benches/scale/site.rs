@@ -42,6 +42,7 @@ impl Site {
         let records = 2 * (jobs + options.tasks) + options.completions.min(jobs);
         let mut shape =
             ClusterSpec { daemons: flurm_tests::Daemons::Flurm, ..ClusterSpec::small() }
+                .default_timeout()
                 .controllers(3)
                 .nodes(1)
                 .auth_slurm()

@@ -28,6 +28,8 @@ pub struct ClusterSpec {
     pub auth_slurm: bool,
     /// Whether to reserve a `SrunPortRange` while this process runs.
     pub reserves_srun_ports: bool,
+    /// Whether clients wait a minute for a reply. A loaded machine slows a debug build 30-fold.
+    pub has_long_timeout: bool,
     /// Additional parameters of the `NodeName=` line.
     pub node_words: String,
 }
@@ -48,6 +50,7 @@ impl ClusterSpec {
             partitions: Vec::new(),
             auth_slurm: false,
             reserves_srun_ports: true,
+            has_long_timeout: true,
             node_words: String::new(),
         };
         if against_slurm() { flurm.real() } else { flurm }
@@ -56,6 +59,11 @@ impl ClusterSpec {
     /// Like [`ClusterSpec::small`], with three controllers.
     pub fn replicated() -> Self {
         Self::small().controllers(3)
+    }
+
+    /// Keeps Slurm's default `MessageTimeout`, as a site does.
+    pub fn default_timeout(self) -> Self {
+        Self { has_long_timeout: false, ..self }
     }
 
     /// Sets the number of controllers.
@@ -234,6 +242,7 @@ fn default_lines(shape: &ClusterSpec, dir: &Path, controller_port: u16) -> Vec<S
         "MpiDefault=none".to_owned(),
         "KillWait=3".to_owned(),
     ]);
+    lines.extend(shape.has_long_timeout.then(|| "MessageTimeout=60".to_owned()));
     lines
 }
 

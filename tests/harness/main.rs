@@ -75,7 +75,7 @@ fn run(arguments: &[String]) -> Result<(), String> {
 }
 
 fn start(dir: &Path, options: &[&str]) -> Result<(), String> {
-    let mut shape = ClusterSpec::replicated();
+    let mut shape = ClusterSpec::replicated().default_timeout();
     if !options.iter().any(|option| option.starts_with("AccountingStorageType=")) {
         shape = shape.accounting(Accounting::Embedded);
     }

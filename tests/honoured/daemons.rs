@@ -44,7 +44,7 @@ fn patience() -> Duration {
 }
 
 fn shape(case: &Case) -> ClusterSpec {
-    let mut shape = ClusterSpec::small().nodes(1).node_words(&case.line("node"));
+    let mut shape = ClusterSpec::small().default_timeout().nodes(1).node_words(&case.line("node"));
     for word in case.file("cluster").split_whitespace() {
         shape = match word {
             "two-nodes" => shape.nodes(2),

@@ -75,7 +75,7 @@ fn submit(cluster: &mut Cluster, batch: &Batch, tasks: u32, minutes: u32) {
         user_name: Some(String::from("alice")),
         work_dir: format!("/home/alice/simulations/{number}"),
         submit_host: Some(String::from("login1")),
-        submit_line: Some(format!("sbatch -n {tasks} ../simulate.sh")),
+        submit_line: Some(format!("sbatch -n {tasks} ../simulate.sh").into()),
         time_limit: Some(Limit::Max(minutes)),
         size: Size { tasks: Some(tasks), cpus_min: tasks, memory, ..Size::default() },
         // Each job has its own copy, as when decoded from the log.

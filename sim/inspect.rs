@@ -30,7 +30,7 @@ fn lines(w: &World) -> Vec<String> {
     let mut lines = vec![format!("the world at {}", clock_text(w.now()).trim_start())];
     for machine in &w.machines {
         let power = if machine.up { "is up" } else { "has no power" };
-        let off_us = machine.clock.wall(w.now()).0 - w.true_wall().0;
+        let off_us = machine.clock.wall(w.now()).micros() - w.true_wall().micros();
         lines.push(format!(
             "machine  {:<8} {power}, boot {}, wall clock off by {} ms",
             machine.name,

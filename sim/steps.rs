@@ -358,7 +358,7 @@ impl Watch {
             return;
         }
         crate::commits::abandon();
-        let nothing = Operation::OfCluster { act: ClusterAct::Checkpoint }.at(Time(0));
+        let nothing = Operation::OfCluster { act: ClusterAct::Checkpoint }.at(Time::EPOCH);
         log.steps.after(&nothing, replica.cluster(), ScanScope::All);
         (log.epoch, log.first, self.kept) = (epoch, None, None);
     }

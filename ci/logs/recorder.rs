@@ -60,7 +60,7 @@ fn finalize_to(commands: &mut Vec<Command>, versions: &[u8]) {
     let count = commands.len();
     for (nth, version) in versions.iter().enumerate().rev() {
         let position = count * nth / versions.len();
-        let at = commands[position..].iter().find_map(Command::at).unwrap_or(Time(0));
+        let at = commands[position..].iter().find_map(Command::at).unwrap_or(Time::EPOCH);
         commands.insert(position, Command::OfCluster { at, act: ClusterAct::Finalize(*version) });
     }
 }

@@ -137,7 +137,9 @@ impl Request {
         let ((nodes, cpus_per_node), features) = (size(&desc)?, text(&desc.features));
         let required = site.nodes_named(text(&desc.req_nodes));
         (has_known_values(&desc) && required.len() <= nodes).then_some(())?;
-        let time = |at: UnixTime| Some(history.virtual_time(Time(at.0.checked_mul(1_000_000)?)));
+        let time = |at: UnixTime| {
+            Some(history.virtual_time(Time::from_micros(at.0.checked_mul(1_000_000)?)))
+        };
         let excluded = site.nodes_named(text(&desc.exc_nodes));
         let suits = |node: &usize| {
             let has = |feature| site.nodes[*node].options.has("Features", feature);

@@ -43,7 +43,7 @@ impl Model<'_> {
         (is_unset(&desc.core_cnt) && is_unset(&desc.node_cnt) && has_known_flags).then_some(())?;
         let start = match desc.start_time.0 {
             secs if secs == i64::from(NO_VAL) => 0,
-            secs => self.history.virtual_time(Time(secs.checked_mul(1_000_000)?)),
+            secs => self.history.virtual_time(Time::from_micros(secs.checked_mul(1_000_000)?)),
         };
         let end = match (start, desc.duration) {
             (_, NO_VAL) => NEVER,

@@ -68,19 +68,19 @@ impl MachineClock {
     /// The wall clock.
     pub fn wall(&self, now: Nanos) -> Time {
         let ticked = (self.local(now) - MONOTONIC_START) / MICRO;
-        Time(EPOCH.0 + self.origin_us + ticked as i64 + self.wall_offset_us)
+        Time::from_micros(EPOCH.micros() + self.origin_us + ticked as i64 + self.wall_offset_us)
     }
 
     /// Boot time according to the machine's own clocks.
     pub fn boot(&self, now: Nanos) -> Time {
         let up = (self.local(now) - self.booted_local) / MICRO;
-        Time(self.wall(now).0 - up as i64)
+        Time::from_micros(self.wall(now).micros() - up as i64)
     }
 
     /// Steps the wall clock and returns the applied offset. The sign is inverted if the error would
     /// exceed `WRONG_MAX_US`.
     pub fn jump(&mut self, now: Nanos, by_us: i64) -> i64 {
-        let off = self.wall(now).0 - self.origin_us - truth(now);
+        let off = self.wall(now).micros() - self.origin_us - truth(now);
         let by_us = if (off + by_us).abs() > WRONG_MAX_US { -by_us } else { by_us };
         self.wall_offset_us += by_us;
         by_us
@@ -96,7 +96,7 @@ impl MachineClock {
 
     /// Resets the wall clock to true time.
     pub fn correct(&mut self, now: Nanos) {
-        self.wall_offset_us += truth(now) + self.origin_us - self.wall(now).0;
+        self.wall_offset_us += truth(now) + self.origin_us - self.wall(now).micros();
     }
 
     /// Records a boot.
@@ -107,7 +107,7 @@ impl MachineClock {
 
 /// True wall time, microseconds.
 fn truth(now: Nanos) -> i64 {
-    EPOCH.0 + (now / MICRO) as i64
+    EPOCH.micros() + (now / MICRO) as i64
 }
 
 /// Applies drift in two parts so that 64 bits suffice; this runs on every clock read.
@@ -144,9 +144,9 @@ mod tests {
         let before = clock.local(5 * SECOND);
         assert_eq!(clock.jump(5 * SECOND, -3_000_000), -3_000_000);
         assert_eq!(clock.local(5 * SECOND), before);
-        assert_eq!(clock.wall(5 * SECOND).0, EPOCH.0 + 2_000_000);
+        assert_eq!(clock.wall(5 * SECOND).micros(), EPOCH.micros() + 2_000_000);
         clock.correct(5 * SECOND);
-        assert_eq!(clock.wall(6 * SECOND).0, EPOCH.0 + 6_000_000);
+        assert_eq!(clock.wall(6 * SECOND).micros(), EPOCH.micros() + 6_000_000);
     }
 
     #[test]
@@ -154,7 +154,7 @@ mod tests {
         let mut clock = MachineClock::new(0);
         assert_eq!(clock.jump(0, 100_000_000), 100_000_000);
         assert_eq!(clock.jump(0, 90_000_000), -90_000_000);
-        assert_eq!(clock.wall(0).0, EPOCH.0 + 10_000_000);
+        assert_eq!(clock.wall(0).micros(), EPOCH.micros() + 10_000_000);
     }
 
     #[test]
@@ -164,14 +164,14 @@ mod tests {
         let local = clock.local(1_010 * SECOND) - clock.local(10 * SECOND);
         assert_eq!(local, 1_001 * SECOND);
         assert_eq!(clock.global(clock.local(1_010 * SECOND)), 1_010 * SECOND);
-        assert_eq!(clock.wall(1_010 * SECOND).0, EPOCH.0 + 1_011_000_000);
+        assert_eq!(clock.wall(1_010 * SECOND).micros(), EPOCH.micros() + 1_011_000_000);
     }
 
     #[test]
     fn a_reader_of_a_late_world_sees_true_time() {
         let clock = MachineClock::new(30 * SECOND);
-        assert_eq!(clock.wall(31 * SECOND).0, EPOCH.0 + 31_000_000);
+        assert_eq!(clock.wall(31 * SECOND).micros(), EPOCH.micros() + 31_000_000);
         let up_us = (MONOTONIC_START / MICRO) as i64;
-        assert_eq!(clock.boot(31 * SECOND).0, EPOCH.0 + 30_000_000 - up_us);
+        assert_eq!(clock.boot(31 * SECOND).micros(), EPOCH.micros() + 30_000_000 - up_us);
     }
 }

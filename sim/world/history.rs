@@ -429,7 +429,7 @@ impl History {
 
     /// The virtual time at which a true clock shows `time`; 0 for a time before the run.
     pub(crate) fn virtual_time(&self, time: flurm_base::Time) -> Nanos {
-        let micros = time.0.saturating_sub(self.wall_s(0) * 1_000_000).max(0).unsigned_abs();
+        let micros = time.micros().saturating_sub(self.wall_s(0) * 1_000_000).max(0).unsigned_abs();
         micros.saturating_mul(super::MICRO).min(crate::world::evidence::NEVER)
     }
 

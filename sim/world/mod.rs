@@ -298,7 +298,7 @@ impl World {
     /// Updates the clock skew bound for the oracles. Call after each clock change.
     pub fn compare_clocks(&mut self) {
         let walls: Vec<i64> =
-            (0..self.machines.len() as u32).map(|id| self.wall(MachineId(id)).0).collect();
+            (0..self.machines.len() as u32).map(|id| self.wall(MachineId(id)).micros()).collect();
         let apart = walls.iter().max().unwrap_or(&0) - walls.iter().min().unwrap_or(&0);
         let apart = u64::try_from(apart).expect("a maximum is not below a minimum") * MICRO;
         // Doubled, because a clock that jumps also disagrees with its own earlier readings.
@@ -308,7 +308,7 @@ impl World {
     /// True wall time, which no machine can see.
     pub fn true_wall(&self) -> Time {
         let origin_us = self.machines.first().map_or(0, |machine| machine.clock.origin_us);
-        Time(EPOCH.0 + origin_us + (self.now / MICRO) as i64)
+        Time::from_micros(EPOCH.micros() + origin_us + (self.now / MICRO) as i64)
     }
 
     /// Records that a task is about to be polled.

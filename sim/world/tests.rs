@@ -310,7 +310,7 @@ fn a_fast_machine_wakes_early_and_its_wall_clock_is_wrong() {
             let before = with(|w| w.now());
             SimRt::sleep(std::time::Duration::from_secs(105)).await;
             let passed = with(|w| w.now()) - before;
-            let wrong = env.clock().wall().0 - with(|w| w.true_wall()).0;
+            let wrong = env.clock().wall().micros() - with(|w| w.true_wall()).micros();
             record(&log, format!("{} s, {} s", passed / SECOND, wrong / 1_000_000));
         });
         wait(200 * SECOND).await;

@@ -46,7 +46,7 @@ fn date_in_cycle(days_since: i64) -> Date {
 
 /// Formats a time in UTC with microseconds.
 pub fn text(time: Time) -> String {
-    let (seconds, micros) = (time.0.div_euclid(MICROS), time.0.rem_euclid(MICROS));
+    let (seconds, micros) = (time.micros().div_euclid(MICROS), time.micros().rem_euclid(MICROS));
     let (year, month, day) = date(seconds.div_euclid(DAY_S));
     let rest = seconds.rem_euclid(DAY_S);
     let (hour, minute, second) = (rest / 3600, rest / 60 % 60, rest % 60);
@@ -84,7 +84,7 @@ pub fn parse(text: &str) -> Option<Time> {
     }
     let micros: i64 = format!("{fraction:0<6}").parse().ok()?;
     let seconds = days(year, month, day) * DAY_S + hour * 3600 + minute * 60 + second;
-    Some(Time(seconds * MICROS + micros))
+    Some(Time::from_micros(seconds * MICROS + micros))
 }
 
 #[cfg(test)]
@@ -99,7 +99,7 @@ mod tests {
             assert_eq!(weekday(day), (day.rem_euclid(7) + 4) % 7);
         }
         assert_eq!(date(-366), (1968, 12, 31));
-        assert_eq!(text(Time(i64::MAX)), "294247-01-10T04:00:54.775807");
+        assert_eq!(text(Time::MAX), "294247-01-10T04:00:54.775807");
         assert_eq!(days(i64::MAX, i64::MAX, i64::MAX), i64::MAX);
         assert_eq!(days(i64::MIN, i64::MIN, i64::MIN), i64::MIN);
     }
@@ -114,12 +114,12 @@ mod tests {
     #[test]
     fn timestamps_round_trip() {
         for seconds in [0, 951_782_399, 951_868_800, 1_767_571_200, 4_107_542_399, 1_709_164_800] {
-            let time = Time(seconds * MICROS + 120_034);
+            let time = Time::from_micros(seconds * MICROS + 120_034);
             assert_eq!(parse(&text(time)), Some(time), "{}", text(time));
         }
         assert_eq!(text(Time::from_secs(1_767_571_200)), "2026-01-05T00:00:00.000000");
         assert_eq!(parse("2000-02-29"), Some(Time::from_secs(951_782_400)));
-        assert_eq!(parse("2026-01-05T00:00:01.5"), Some(Time(1_767_571_201_500_000)));
+        assert_eq!(parse("2026-01-05T00:00:01.5"), Some(Time::from_micros(1_767_571_201_500_000)));
         for wrong in ["", "17", "2026-13-01", "2026-01-05T25:00:00", "2026-01-05 00:00:00"] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }

@@ -1,17 +1,15 @@
 //! Runs the handler of a request, and builds the replies for committed commands.
 
 use flurm_base::Time;
-use flurm_base::slurm::EAGAIN;
 use flurm_model::{Cluster, JobBase, Reply};
 use flurm_wire::messages::SubmitResponse;
 use flurm_wire::records::{NodeRegistrationAnswer, StepCreated};
-use flurm_wire::{BATCH_STEP, Errno as WireErrno, Message, StepId};
+use flurm_wire::{BATCH_STEP, Errno, Message, StepId};
 
 use crate::access::rpc::authorize;
 use crate::action::Action;
 use crate::job::target;
 use crate::node::reports::tres_records;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Request, code};
 use crate::requests::table::route;
 
@@ -20,16 +18,14 @@ use crate::requests::table::route;
 pub fn answer(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     authorize(request.identity, request.message, cluster)
         .and_then(|()| route(request, cluster, now))
-        .unwrap_or_else(|refused| Action::Reply(refused.message()))
+        .unwrap_or_else(|refused| Action::Reply(refused.into()))
 }
 
 /// The reply once a command is committed and applied.
 pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
     match (kind, reply) {
         (ReplyKind::Crontab, reply) => crate::job::cron::committed(reply),
-        (_, Reply::Refused(refusal) | Reply::StepFailed(refusal)) => {
-            Refused::from(refusal.clone()).message()
-        }
+        (_, Reply::Refused(refusal) | Reply::StepFailed(refusal)) => refusal.clone().into(),
         (ReplyKind::Submitted | ReplyKind::Warning(_), Reply::Submitted { job, attempt, .. }) => {
             let error_code = if let ReplyKind::Warning(errno) = kind { *errno } else { 0 };
             let step = StepId::step(job.0, BATCH_STEP).with_sluid(attempt.0);
@@ -50,12 +46,12 @@ pub fn committed(kind: &ReplyKind, reply: &Reply) -> Message {
                 node_name: Some(node.to_string()),
             })
         }
-        (ReplyKind::Again, _) => code(EAGAIN),
+        (ReplyKind::Again, _) => Errno::EAGAIN.into(),
         (ReplyKind::Reserved(name), _) => crate::admin::reservation::created(name),
         (_, Reply::Tasks { .. }) => {
             target::tasks_reply(kind, reply).expect("the reply is Reply::Tasks")
         }
         (ReplyKind::Warning(number), _) => code(*number),
-        (_, _) => code(WireErrno::SLURM_SUCCESS.0),
+        (_, _) => code(Errno::SLURM_SUCCESS.0),
     }
 }

@@ -1,7 +1,6 @@
 //! Selects the user, group and file lookups that a request needs. The host performs them.
 
-use flurm_base::slurm::EAGAIN;
-use flurm_model::Cluster;
+use flurm_model::{Cluster, Refusal};
 use flurm_wire::records::{JobDesc, UpdateReservation};
 use flurm_wire::{Errno, Message};
 
@@ -9,7 +8,6 @@ use crate::access;
 use crate::admin::trigger;
 use crate::job::submit::owner_uid;
 use crate::job::update;
-use crate::refused::Refused;
 use crate::requests::table::needs;
 
 /// The subject of a request's lookups. If it names no user, the caller is looked up where MCS
@@ -64,31 +62,29 @@ pub enum LookupFailure<'a> {
 
 impl LookupFailure<'_> {
     /// The refusal of `message`. For a new reservation's unknown user, Slurm has no error number.
-    pub fn refusal_of(self, message: &Message) -> Refused {
+    pub fn refusal_of(self, message: &Message) -> Refusal {
         match (&self, message) {
             (Self::UnknownUser(_), Message::RequestCreateReservation(_)) => {
-                Refused { errno: crate::admin::reservation::UNSPECIFIED, ..self.into() }
+                Refusal { errno: Errno::SLURM_ERROR, ..self.into() }
             }
             _ => self.into(),
         }
     }
 }
 
-impl From<LookupFailure<'_>> for Refused {
+impl From<LookupFailure<'_>> for Refusal {
     fn from(failure: LookupFailure<'_>) -> Self {
-        let (user, group) = (Errno::ESLURM_USER_ID_MISSING.0, Errno::ESLURM_GROUP_ID_MISSING.0);
+        let (user, group) = (Errno::ESLURM_USER_ID_MISSING, Errno::ESLURM_GROUP_ID_MISSING);
         match failure {
-            LookupFailure::UnknownUser(name) => Self::because(user, format!("unknown user {name}")),
-            LookupFailure::UnknownGroup(name) => {
-                Self::because(group, format!("unknown group {name}"))
-            }
+            LookupFailure::UnknownUser(name) => Self::new(user, format!("unknown user {name}")),
+            LookupFailure::UnknownGroup(name) => Self::new(group, format!("unknown group {name}")),
             LookupFailure::GroupUnavailable(name, error) => {
-                Self::because(group, format!("could not look up group {name}: {error}"))
+                Self::new(group, format!("could not look up group {name}: {error}"))
             }
             LookupFailure::Unavailable(text) => {
-                Self::because(EAGAIN, format!("could not look up {text}"))
+                Self::new(Errno::EAGAIN, format!("could not look up {text}"))
             }
-            LookupFailure::NotExecutable => Self::plain(Errno::ESLURM_ACCESS_DENIED.0),
+            LookupFailure::NotExecutable => Errno::ESLURM_ACCESS_DENIED.into(),
         }
     }
 }

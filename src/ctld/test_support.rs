@@ -11,7 +11,8 @@ use crate::{Identity, Request, StartEstimates};
 /// An unconfigured cluster at the newest version, as a new site has.
 pub(crate) fn new_cluster() -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(Time(0)));
+    cluster
+        .apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(Time::EPOCH));
     cluster
 }
 

@@ -134,7 +134,13 @@ fn a_draft_is_private_and_cannot_commit_after_it_was_lost() {
 /// Writes are stored in Raft logs and journals. A change needs a new format version.
 #[test]
 fn a_batch_keeps_its_bytes() {
-    let register = Operation::Register { host: "h".into(), port: 6817, flags: 1, cluster_id: 2 };
+    let register = Operation::Register {
+        host: "h".into(),
+        port: 6817,
+        flags: 1,
+        cluster_id: 2,
+        can_federate: false,
+    };
     let others = [register, Operation::Import(None)]
         .map(|operation| (2, Write::of_daemon("c", NOW, operation)));
     let writes = [(1, commit(7, vec![add_account("a")]))].into_iter().chain(others).collect();

@@ -62,10 +62,13 @@ pub enum Operation {
         host: String,
         /// Its port.
         port: u16,
-        /// Its `CLUSTER_FLAG_*` bits, and [`crate::catalog::FEDERATING_CONTROLLER`].
+        /// Its `CLUSTER_FLAG_*` bits.
         flags: u32,
         /// The ID that it proposes for a new cluster; 0 for none.
         cluster_id: u32,
+        /// Whether it is a `flurmctld`. Only flurmdbd sets this, and it stores no writes.
+        #[serde(skip)]
+        can_federate: bool,
     },
     /// The content of associations.conf; `None` if it was removed.
     Import(Option<Box<(Associations, Rights)>>),
@@ -186,7 +189,7 @@ impl Write {
             Operation::CorrectedCommit(requests) => {
                 return metered_commit(cx, catalog, tx, requests, Rules::Corrected);
             }
-            Operation::Register { host, port, flags, cluster_id } => {
+            Operation::Register { host, port, flags, cluster_id, can_federate } => {
                 let request = RegisterController {
                     dimensions: 1,
                     flags: *flags,
@@ -194,10 +197,12 @@ impl Write {
                     cluster_id: *cluster_id,
                     ..Default::default()
                 };
-                if let Err(refusal) = catalog.check_registration(&self.caller.cluster, &request) {
+                if let Err(refusal) =
+                    catalog.check_registration(&self.caller.cluster, *can_federate)
+                {
                     return Ok(Err(refusal));
                 }
-                catalog.register(cx, host, &request);
+                catalog.register(cx, host, &request, *can_federate);
             }
             Operation::Import(file) => {
                 let file = file

@@ -20,7 +20,6 @@ mod outbox;
 mod packing;
 mod priority;
 mod reason;
-mod refusal;
 mod reservation;
 mod resources;
 mod run_times;
@@ -80,6 +79,7 @@ pub use federation::record::{
     FederatedJob, Origin, RemoteEnd, RemoteRequeue, Role, Sibling, Stage,
 };
 pub use federation::{FederationAct, Peer};
+pub use flurm_base::slurm::{Errno, Refusal};
 pub use job::array::task_set::TaskSet;
 pub use job::array::{ArrayIndex, ArrayIndexCopy, ArrayRequest, JobArray};
 pub use job::dependency::remote::Question;
@@ -134,7 +134,6 @@ pub use priority::preempt::{
 pub use priority::ranks::{Rank, Ranks};
 pub use priority::site_factor::SiteFactorAct;
 pub use reason::Reason;
-pub use refusal::{Errno, Refusal};
 pub use reservation::availability::{
     AvailabilityMap, NodeAvailability, ReservedParts, merge_exclusions,
 };

@@ -15,8 +15,8 @@ use flurm_base::{JobId, Time};
 
 use crate::{JobChanges, JobRecord, JobSpec, PartitionName, Requests, Reservation};
 
-const RESET_ACCRUAL: Time = Time(0);
-pub(crate) const NOT_ACCRUING: Time = Time(i64::MAX);
+const RESET_ACCRUAL: Time = Time::EPOCH;
+pub(crate) const NOT_ACCRUING: Time = Time::MAX;
 
 impl JobChanges {
     /// Adds `ResetAccrueTime`, unless the update has an `EndTime`.
@@ -113,12 +113,19 @@ fn every_sentinel_survives_a_round_trip() {
     changes.tres.freq = Some("gpu:low".into());
     changes.set_node_counts("2,4");
     changes.reset_accrual();
-    assert_eq!((changes.end, changes.tres.freq.as_deref()), (Some(Time(0)), Some("=2,4 gpu:low")));
+    assert_eq!(
+        (changes.end, changes.tres.freq.as_deref()),
+        (Some(Time::EPOCH), Some("=2,4 gpu:low"))
+    );
     let (counts, frequency) = changes.counts_and_frequency().unwrap();
     assert_eq!((changes.resets_accrual(), counts, frequency), (true, "2,4", Some("gpu:low")));
 
     let mut spec = crate::job_spec! { qos: Some("low".into()), ..JobSpec::default() };
-    let kept = crate::job::details::KeptNodes { job: JobId(7), until: Time(1), nodes: "n1".into() };
+    let kept = crate::job::details::KeptNodes {
+        job: JobId(7),
+        until: Time::from_micros(1),
+        nodes: "n1".into(),
+    };
     spec.requests.details.set_qos_list(Some("high,low".into()));
     spec.requests.details.set_kept_nodes(Some(kept.into()));
     assert_eq!(spec.target(&"a,b".into()).as_str(), "a,b,low");

@@ -31,7 +31,7 @@ impl BootRecord {
     /// Returns the record of a spool that has none. `first_run` is this run's start stamp if the
     /// spool has no ledger either.
     pub fn first(boot_id: &str, now: Time, first_run: Option<Time>) -> Self {
-        let spool_id = fnv1a(boot_id.bytes().chain(now.0.to_le_bytes()));
+        let spool_id = fnv1a(boot_id.bytes().chain(now.micros().to_le_bytes()));
         Self { spool_id, first_run, boot_id: boot_id.to_owned(), interrupted: BTreeSet::new() }
     }
 
@@ -98,7 +98,7 @@ mod tests {
         let (mut ledger, at) = (Ledger::default(), Time::from_secs(9));
         ledger.on_step(JobId(1), ATTEMPT);
         ledger.on_prepare(1, None, JobId(2), ATTEMPT);
-        let restarted = BootRecord::first("a", Time(0), None).next("a", at, &ledger);
+        let restarted = BootRecord::first("a", Time::EPOCH, None).next("a", at, &ledger);
         assert!(!restarted.is_interrupted(JobId(1), ATTEMPT));
         let booted = restarted.next("b", at, &ledger);
         ledger.on_step(JobId(3), ATTEMPT);
@@ -109,14 +109,14 @@ mod tests {
 
     #[test]
     fn no_run_precedes_the_first() {
-        let record = BootRecord::first("a", Time(0), Some(Time::from_secs(9)));
+        let record = BootRecord::first("a", Time::EPOCH, Some(Time::from_secs(9)));
         let after = |secs| record.next("b", Time::from_secs(secs), &Ledger::default()).first_run();
         assert_eq!([after(20), after(5)], [9, 5].map(|secs| Some(Time::from_secs(secs))));
     }
 
     #[test]
     fn a_missing_boot_id_identifies_no_boot() {
-        assert!(BootRecord::first("a", Time(0), None).is_of("a"));
-        assert!(!BootRecord::first("", Time(0), None).is_of(""));
+        assert!(BootRecord::first("a", Time::EPOCH, None).is_of("a"));
+        assert!(!BootRecord::first("", Time::EPOCH, None).is_of(""));
     }
 }

@@ -17,6 +17,6 @@ fn new_cluster() -> flurm_model::Cluster {
     use flurm_model::{Cluster, ClusterAct, FORMAT_VERSION, Operation};
 
     let (mut cluster, act) = (Cluster::default(), ClusterAct::Finalize(FORMAT_VERSION));
-    cluster.apply(&Operation::OfCluster { act }.at(flurm_base::Time(0)));
+    cluster.apply(&Operation::OfCluster { act }.at(flurm_base::Time::EPOCH));
     cluster
 }

@@ -18,7 +18,7 @@ pub struct SystemClock;
 
 impl Clock for SystemClock {
     fn wall(&self) -> Time {
-        Time(micros(read(libc::CLOCK_REALTIME)))
+        Time::from_micros(micros(read(libc::CLOCK_REALTIME)))
     }
 
     /// Includes system suspend, during which peers' timeouts keep running.

@@ -11,7 +11,7 @@ pub fn local_now() -> String {
 /// Formats `time` like [`local_now`].
 pub fn local_time(time: flurm_base::Time) -> String {
     let secs: libc::time_t = time.secs();
-    let millis = time.0.rem_euclid(1_000_000) / 1_000;
+    let millis = time.micros().rem_euclid(1_000_000) / 1_000;
     // SAFETY: all zero bytes are a valid `tm`; both pointers are to live locals.
     let broken = unsafe {
         let mut broken: libc::tm = std::mem::zeroed();
@@ -37,7 +37,7 @@ mod tests {
 
     #[test]
     fn formats_the_date_and_milliseconds() {
-        let day = |secs: i64| local_time(flurm_base::Time(secs * 1_000_000 + 42_000));
+        let day = |secs: i64| local_time(flurm_base::Time::from_micros(secs * 1_000_000 + 42_000));
         let (first, second) = (day(1_700_000_000), day(1_700_000_000 + 86_400));
         assert_eq!(first.len(), "2023-11-14T22:13:20.042".len());
         assert!(first.starts_with("2023-11-1") && first.ends_with(".042"), "{first}");

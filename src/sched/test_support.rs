@@ -97,7 +97,8 @@ pub(crate) fn occupy(snapshot: &mut Snapshot, node: usize, cpus: u32, minutes: u
 /// An unconfigured replicated state.
 pub(crate) fn new_state() -> Cluster {
     let mut cluster = Cluster::default();
-    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(Time(0)));
+    cluster
+        .apply(&Operation::OfCluster { act: ClusterAct::Finalize(FORMAT_VERSION) }.at(Time::EPOCH));
     cluster
 }
 

@@ -88,7 +88,7 @@ fn distribution(columns: &[&[CompletedJob]]) -> String {
 
 fn over_time(columns: &[&[CompletedJob]]) -> String {
     let arrivals = || columns.iter().copied().flatten().map(|job| job.arrived);
-    let first = arrivals().min().unwrap_or(Time(0));
+    let first = arrivals().min().unwrap_or(Time::EPOCH);
     let span = arrivals().max().unwrap_or(first).since(first).0 as f64 + 1.0;
     let line = |jobs: &&[CompletedJob]| {
         let mut sums = [(0.0, 0.0); POINTS];

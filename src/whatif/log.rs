@@ -84,7 +84,7 @@ impl Collector {
         };
         self.never_ran.remove(&job.id);
         let mut spec = (*job.spec).clone();
-        spec.partitions = job.partitions.clone();
+        spec.partitions = job.partitions.to_vec();
         spec.time_limit = Some(job.time_limit).filter(|limit| *limit != Limit::Unlimited);
         // Scripts are large and not needed for replay.
         spec.batch = None;

@@ -35,7 +35,6 @@ extern crate self as flurm_wire;
 
 pub mod dbd;
 mod encoding;
-mod errno;
 mod framing;
 mod ids;
 mod inspect;
@@ -68,7 +67,7 @@ pub use encoding::traits::{
     Brief, Codec, Counted, FieldInfo, Fixed, Record, Wire, count_of, predicate, schema_like,
     skip_like,
 };
-pub use errno::Errno;
+pub use flurm_base::slurm::Errno;
 pub use flurm_base::slurm::{Release, Unsupported};
 pub use flurm_wire_derive::Wire;
 pub use framing::auth;

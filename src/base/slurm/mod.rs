@@ -1,5 +1,6 @@
 //! Slurm's numbers that several modules share. Other crates derive their public constants from these.
 
+mod errno;
 pub mod health_check;
 pub mod job_cond;
 pub mod job_flags;
@@ -9,6 +10,7 @@ pub mod private_data;
 mod release;
 pub mod signal;
 
+pub use errno::{Errno, Refusal};
 pub use release::{Release, Unsupported};
 
 /// Unset.
@@ -32,8 +34,6 @@ pub const SELECT_CONS_TRES: u32 = 109;
 pub const WAIT_PROLOG: u32 = 36;
 /// The flag of a deleted QOS.
 pub const QOS_DELETED: u32 = 1 << 13;
-/// The error after which sbatch, srun and slurmd retry.
-pub const EAGAIN: u32 = 11;
 /// Marks an amount of memory as per CPU instead of per node.
 pub const MEM_PER_CPU: u64 = 1 << 63;
 /// Marks a number of specialized cores as one of threads.

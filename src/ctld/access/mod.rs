@@ -12,10 +12,9 @@ pub mod submit_host;
 pub(crate) mod token;
 pub(crate) mod visibility;
 
-use flurm_model::{Cluster, Errno, JobSpec, PartitionConf};
+use flurm_model::{Cluster, Errno, JobSpec, PartitionConf, Refusal};
 
 use crate::access::identity::Identity;
-use crate::refused::Refused;
 
 /// The facts about a request that partition access rules check.
 pub(crate) struct AccessSubject<'a> {
@@ -32,7 +31,7 @@ pub(crate) fn admit(
     cluster: &Cluster,
     spec: &mut JobSpec,
     submitter: &AccessSubject<'_>,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     if may_wait(cluster) && uses_allow_groups(cluster) {
         spec.requests.details.set_groups(Some(submitter.groups.to_vec()));
     }
@@ -50,13 +49,13 @@ pub(crate) fn check(
     cluster: &Cluster,
     spec: &JobSpec,
     submitter: &AccessSubject<'_>,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     for partition in spec.partitions.iter().filter_map(|name| cluster.partition(name)) {
         let conf = &*partition.conf;
         submit_host::check(conf, submitter.host)?;
         // The model has the same rule for root.
         if conf.no_root && spec.uid != 0 && spec.uid == cluster.settings().slurm_uid {
-            return Err(Errno::UserIdMissing.into());
+            return Err(Errno::ESLURM_USER_ID_MISSING.into());
         }
         if !may_wait(cluster) {
             cluster.access_error(spec, conf, submitter.caller.uid).map_or(Ok(()), Err)?;
@@ -81,12 +80,12 @@ pub(crate) fn check_user(
     caller: Identity,
     owner_uid: u32,
     groups: &[String],
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     if conf.root_only && !caller.is_slurm_user(cluster.settings()) {
-        return Err(Errno::AccessDenied.into());
+        return Err(Errno::ESLURM_ACCESS_DENIED.into());
     }
     if conf.no_root && (Identity { uid: owner_uid, gid: 0 }).is_slurm_user(cluster.settings()) {
-        return Err(Errno::UserIdMissing.into());
+        return Err(Errno::ESLURM_USER_ID_MISSING.into());
     }
     check_groups(cluster, conf, owner_uid, groups)
 }
@@ -96,9 +95,9 @@ fn check_groups(
     conf: &PartitionConf,
     uid: u32,
     groups: &[String],
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let is_allowed = conf.allow_groups.is_empty()
         || Identity { uid, gid: 0 }.is_slurm_user(cluster.settings())
         || conf.allow_groups.iter().any(|group| groups.contains(group));
-    if is_allowed { Ok(()) } else { Err(Errno::MissingPartitionGroup.into()) }
+    if is_allowed { Ok(()) } else { Err(Errno::ESLURM_JOB_MISSING_REQUIRED_PARTITION_GROUP.into()) }
 }

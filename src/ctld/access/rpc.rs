@@ -4,12 +4,11 @@ use flurm_access::{Endpoint, Level};
 use flurm_base::slurm::CONFIG_REQUEST_SLURMD;
 use flurm_conf::Parameters;
 use flurm_model::reservation_flags::SKIP;
-use flurm_model::{Cluster, Settings};
+use flurm_model::{Cluster, Refusal, Settings};
 use flurm_wire::{Errno, Message};
 
 use crate::access::identity::Identity;
 use crate::job::update;
-use crate::refused::Refused;
 
 /// `sdiag --reset` (`STAT_COMMAND_RESET`).
 pub(crate) const STATS_RESET: u16 = 0;
@@ -18,7 +17,7 @@ pub(crate) const STATS_RESET: u16 = 0;
 ///
 /// # Errors
 /// The request has no rule, the caller's level is too low, or the caller may not update the job.
-pub fn authorize(caller: Identity, message: &Message, cluster: &Cluster) -> Result<(), Refused> {
+pub fn authorize(caller: Identity, message: &Message, cluster: &Cluster) -> Result<(), Refusal> {
     check_level(caller, caller.level(cluster.settings()), message)?;
     // Job submit plugins run next and skip a job that does not exist, so it must exist already.
     if let Message::RequestUpdateJob(desc) = message {
@@ -39,21 +38,21 @@ pub fn authorize_local(
     settings: &Settings,
     slurm_uid: u32,
     parameters: &Parameters,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     if matches!(message, Message::RequestConfig(_)) && !parameters.has("enable_configless") {
-        return Err(Refused::plain(Errno::ESLURM_CONFIGLESS_DISABLED.0));
+        return Err(Refusal::from(Errno::ESLURM_CONFIGLESS_DISABLED));
     }
     let level = if caller.uid == slurm_uid { Level::SlurmUser } else { caller.level(settings) };
     check_level(caller, level, message)
 }
 
 /// The refusal of a request that this controller does not serve.
-pub(crate) fn unsupported(message: &Message) -> Refused {
+pub(crate) fn unsupported(message: &Message) -> Refusal {
     let text = format!("{} is not supported by this controller", message.name());
-    Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text)
+    Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text)
 }
 
-fn check_level(caller: Identity, level: Level, message: &Message) -> Result<(), Refused> {
+fn check_level(caller: Identity, level: Level, message: &Message) -> Result<(), Refusal> {
     let rule = Endpoint::Controller.rule(message.msg_type()).ok_or_else(|| unsupported(message))?;
     let uses_option = match message {
         Message::RequestStatsInfo(query) => query.command_id == STATS_RESET,
@@ -65,5 +64,5 @@ fn check_level(caller: Identity, level: Level, message: &Message) -> Result<(), 
         }
         _ => false,
     };
-    rule.check_level(level, uses_option).map_err(|errno| Refused::plain(errno.0))
+    rule.check_level(level, uses_option).map_err(Refusal::from)
 }

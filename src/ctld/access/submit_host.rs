@@ -5,12 +5,11 @@
 
 use std::net::IpAddr;
 
-use flurm_model::{Cluster, Errno, NodeName, PartitionConf};
+use flurm_model::{Cluster, Errno, NodeName, PartitionConf, Refusal};
 use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
 
 use crate::plugins::job_submit::{job_descs, runs_submit_plugins};
-use crate::refused::Refused;
 
 /// Maximum host names resolved for one request.
 const LOOKUPS_MAX: usize = 64;
@@ -100,13 +99,13 @@ pub fn set(message: &mut Message, verified: Option<&str>, peer: &str, cluster: &
 }
 
 /// Refuses a job unless the partition admits its submit host, as [`set`] has left it.
-pub(crate) fn check(conf: &PartitionConf, host: Option<&str>) -> Result<(), Refused> {
+pub(crate) fn check(conf: &PartitionConf, host: Option<&str>) -> Result<(), Refusal> {
     if conf.alloc_nodes.is_empty() || host.is_some_and(|host| lists(conf, host)) {
         return Ok(());
     }
     let host = host.unwrap_or("an unknown host");
     let text = format!("partition {} takes no jobs from {host} (AllocNodes)", conf.name);
-    Err(Refused::because(Errno::AccessDenied.number(), text))
+    Err(Refusal::new(Errno::ESLURM_ACCESS_DENIED, text))
 }
 
 fn lists(conf: &PartitionConf, host: &str) -> bool {

@@ -1,10 +1,9 @@
 //! Permission checks for `scontrol token` (`_slurm_rpc_auth_token`).
 
 use flurm_conf::Parameters;
+use flurm_model::Refusal;
 use flurm_wire::Errno;
 use flurm_wire::messages::TokenRequest;
-
-use crate::refused::Refused;
 
 /// Lifespan of a token if the request gives none (`DEFAULT_AUTH_TOKEN_LIFESPAN`).
 const LIFESPAN_DEFAULT_S: u32 = 1_800;
@@ -21,16 +20,13 @@ impl TokenPolicy {
     ///
     /// # Errors
     /// The caller may not create tokens, or auth/jwt is not configured.
-    pub fn new(parameters: &Parameters, has_jwt: bool, privileged: bool) -> Result<Self, Refused> {
+    pub fn new(parameters: &Parameters, has_jwt: bool, privileged: bool) -> Result<Self, Refusal> {
         if parameters.has("disable_token_creation") && !privileged {
-            return Err(Refused::because(
-                Errno::ESLURM_ACCESS_DENIED.0,
-                "token creation is disabled",
-            ));
+            return Err(Refusal::new(Errno::ESLURM_ACCESS_DENIED, "token creation is disabled"));
         }
         if !has_jwt {
-            return Err(Refused::because(
-                Errno::ESLURM_PLUGIN_NOT_LOADED.0,
+            return Err(Refusal::new(
+                Errno::ESLURM_PLUGIN_NOT_LOADED,
                 "auth/jwt is not configured",
             ));
         }
@@ -53,8 +49,8 @@ impl TokenPolicy {
         self,
         request: &TokenRequest,
         caller_name: Option<String>,
-    ) -> Result<(String, u32), Refused> {
-        let invalid_user = |text: String| Refused::because(Errno::ESLURM_USER_ID_MISSING.0, text);
+    ) -> Result<(String, u32), Refusal> {
+        let invalid_user = |text: String| Refusal::new(Errno::ESLURM_USER_ID_MISSING, text);
         let name = match &request.username {
             Some(name) if self.privileged || request.username == caller_name => name.clone(),
             Some(name) => return Err(invalid_user(format!("the caller is not {name}"))),
@@ -67,7 +63,7 @@ impl TokenPolicy {
             seconds if self.privileged || seconds <= self.lifespan_max_s => Ok((name, seconds)),
             seconds => {
                 let text = format!("lifespan of {seconds} s exceeds max_token_lifespan");
-                Err(Refused::because(Errno::ESLURM_INVALID_TIME_LIMIT.0, text))
+                Err(Refusal::new(Errno::ESLURM_INVALID_TIME_LIMIT, text))
             }
         }
     }

@@ -2,10 +2,9 @@
 
 pub(crate) use flurm_base::slurm::SHOW_ALL;
 use flurm_base::slurm::private_data;
-use flurm_model::{Cluster, Errno, Job, Partition, Reservation};
+use flurm_model::{Cluster, Errno, Job, Partition, Refusal, Reservation};
 
 use crate::access::identity::Identity;
-use crate::refused::Refused;
 use crate::request::Request;
 
 /// The parts of the cluster that one caller may see.
@@ -94,12 +93,12 @@ impl<'a> Visibility<'a> {
     }
 
     /// Enforces `PrivateData=nodes`.
-    pub fn nodes(self) -> Result<(), Refused> {
+    pub fn nodes(self) -> Result<(), Refusal> {
         self.open(private_data::NODES)
     }
 
     /// Enforces `PrivateData=partitions`.
-    pub fn partitions(self) -> Result<(), Refused> {
+    pub fn partitions(self) -> Result<(), Refusal> {
         self.open(private_data::PARTITIONS)
     }
 
@@ -126,8 +125,8 @@ impl<'a> Visibility<'a> {
         self.private_data & private_data::USERS == 0 || known.get(name) == Some(&self.caller.uid)
     }
 
-    fn open(self, what: u16) -> Result<(), Refused> {
-        if self.private_data & what == 0 { Ok(()) } else { Err(Errno::AccessDenied.into()) }
+    fn open(self, what: u16) -> Result<(), Refusal> {
+        if self.private_data & what == 0 { Ok(()) } else { Err(Errno::ESLURM_ACCESS_DENIED.into()) }
     }
 }
 

@@ -53,7 +53,7 @@ fn with_unknown_energy(allocated: &[(String, u64)], target: &Target<'_>) -> Opti
 
 /// Formats a job's TRES once steps have ended. If usage is gathered, no energy means 0 joules.
 fn measured(allocated: &[(String, u64)], target: &Target<'_>) -> Option<String> {
-    if target.flags & Target::NO_USAGE == 0 {
+    if target.has_usage {
         target.ids.tres_text(allocated)
     } else {
         with_unknown_energy(allocated, target)
@@ -300,7 +300,7 @@ pub(super) fn step_start(
         req_cpufreq_gov,
         step_id: step_id(&step.key, step.step),
         cwd: stored(step.work_dir.clone()),
-        state: if step.start.0 == 0 { JobBase::Pending } else { JobBase::Running }.number(),
+        state: if step.start.micros() == 0 { JobBase::Pending } else { JobBase::Running }.number(),
         std_err,
         std_in,
         std_out,

@@ -18,16 +18,13 @@ pub struct Target<'a> {
     pub cluster: &'a str,
     /// Its IDs.
     pub ids: &'a Ids,
-    /// `AccountingStoreFlags`, and [`Target::NO_USAGE`].
+    /// `AccountingStoreFlags`.
     pub flags: u32,
+    /// Whether `JobAcctGatherType` is set.
+    pub has_usage: bool,
     /// Whether it takes the controller's record indexes. slurmdbd before 24.11 assigns its own, and
     /// finds a record by job ID and submit time.
     pub takes_indexes: bool,
-}
-
-impl Target<'_> {
-    /// In `flags`: `JobAcctGatherType` is not set.
-    pub const NO_USAGE: u32 = 1 << 31;
 }
 
 /// Returns the messages of a record; none for the records that concern only the catalog.

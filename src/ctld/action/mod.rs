@@ -30,7 +30,7 @@ mod command_inputs;
 mod tests;
 
 use flurm_base::Time;
-use flurm_model::{AllocClient, Cluster, Command, Errno, NodeName, Reply};
+use flurm_model::{AllocClient, Cluster, Command, Errno, NodeName, Refusal, Reply};
 use flurm_wire::Message;
 use flurm_wire::messages::JobNotify;
 use flurm_wire::records::SbcastBody;
@@ -40,7 +40,6 @@ use crate::access::identity::Identity;
 use crate::access::job::job_to_notify;
 use crate::dispatch::answer;
 use crate::job::{admission, data_budget, sluid};
-use crate::refused::Refused;
 use crate::request::{Gather, ReplyKind, Request};
 use crate::requests::size;
 
@@ -85,7 +84,7 @@ pub fn decide(request: &Request<'_>, cluster: &Cluster, now: Time) -> Action {
     let action = match sluid::with_job_id(request.message, cluster) {
         Ok(None) => admit(request, cluster, now),
         Ok(Some(message)) => admit(&Request { message: &message, ..request.clone() }, cluster, now),
-        Err(refused) => Action::Reply(refused.message()),
+        Err(refused) => Action::Reply(refused.into()),
     };
     request.command_inputs.finish(action, request.message, cluster)
 }
@@ -122,11 +121,12 @@ pub(crate) fn notify(
     caller: Identity,
     notice: &JobNotify,
     cluster: &Cluster,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     let job = job_to_notify(caller, cluster, notice.step_id.job_id)?;
     if let Some(client) = cluster.steps_of(job.id).and_then(|steps| steps.client.clone()) {
         return Ok(Action::NotifyClient(client, notice.clone()));
     }
-    let allocation = job.allocation.as_ref().filter(|_| job.is_batch()).ok_or(Errno::Disabled)?;
+    let allocation =
+        job.allocation.as_ref().filter(|_| job.is_batch()).ok_or(Errno::ESLURM_DISABLED)?;
     Ok(Action::NotifyBatchHost(allocation.batch_host().clone(), notice.clone()))
 }

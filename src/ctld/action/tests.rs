@@ -15,7 +15,7 @@ use crate::{Lookups, cluster_config, lookups};
 const SLURM_UID: u32 = 64_030;
 const ALICE: u32 = 1000;
 const BOB: u32 = 1001;
-const NOW: Time = Time(1_000_000);
+const NOW: Time = Time::from_micros(1_000_000);
 /// The key with which job 1 was submitted.
 const KEY: RequestKey = RequestKey([1; 16]);
 
@@ -60,9 +60,9 @@ fn send(uid: u32, message: &Message) -> Action {
 fn assert_refused(action: Action, errno: Errno) {
     match action {
         Action::Reply(Message::ResponseSlurmRcMsg(reply)) => {
-            assert_eq!(reply.return_code, errno.number())
+            assert_eq!(reply.return_code, errno.0)
         }
-        Action::Reply(reply) => assert_eq!(reply, code(errno.number())),
+        Action::Reply(reply) => assert_eq!(reply, code(errno.0)),
         other => panic!("not refused: {other:?}"),
     }
 }
@@ -73,7 +73,7 @@ fn infeasible_job_is_refused_on_submit_and_test_only() {
         send(ALICE, &Message::RequestResourceAllocation(desc(2))),
         Action::Propose(..)
     ));
-    let unavailable = Errno::RequestedNodeConfigUnavailable;
+    let unavailable = Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE;
     let large = || Box::new(JobDesc { pn_min_tmp_disk: 1 << 30, ..*desc(1) });
     assert_refused(send(ALICE, &Message::RequestJobWillRun(large())), unavailable);
     // As in Slurm, the refused job leaves a record, so the refusal comes from `apply`.
@@ -118,7 +118,7 @@ fn retry_of_accepted_submission_is_never_refused() {
     assert!(matches!(action(&cluster(), ALICE, Some(KEY), &infeasible), Action::Propose(..)));
     let desc = JobDesc { partition: Some("deleted".into()), ..JobDesc::default() };
     let invalid = Message::RequestResourceAllocation(Box::new(desc));
-    assert_refused(send(ALICE, &invalid), Errno::InvalidPartitionName);
+    assert_refused(send(ALICE, &invalid), Errno::ESLURM_INVALID_PARTITION_NAME);
     let retry = action(&cluster(), ALICE, Some(KEY), &invalid);
     assert!(matches!(retry, Action::Replay(_, Reply::Submitted { job: JobId(1), .. })));
 }
@@ -131,14 +131,14 @@ fn retry_of_rejected_submission_gets_the_recorded_error() {
         panic!("the job was not admitted")
     };
     let Operation::Allocate { spec, .. } = &mut command.operation else { panic!("{command:?}") };
-    let unavailable = Errno::RequestedNodeConfigUnavailable;
+    let unavailable = Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE;
     assert!(spec.reject(&flurm_model::Refusal::new(unavailable, "no such disk")));
-    let later = code(Errno::InvalidTimeLimit.number());
+    let later = code(Errno::ESLURM_INVALID_TIME_LIMIT.0);
     assert_eq!(crate::rejected_before(Some(&later), key, &cluster), None);
     cluster.apply(&command);
 
     let replacement = |reply: Option<&Message>, key| crate::rejected_before(reply, key, &cluster);
-    let refusal = |text: &str| crate::Refused::because(unavailable.number(), text).message();
+    let refusal = |text: &str| Message::from(flurm_model::Refusal::new(unavailable, text));
     assert_eq!(replacement(Some(&later), key), Some(refusal("no such disk")));
     assert_eq!(replacement(None, key), Some(refusal("no such disk")));
     assert_eq!(replacement(Some(&refusal("from a plugin")), key), None);
@@ -148,11 +148,11 @@ fn retry_of_rejected_submission_gets_the_recorded_error() {
 
 #[test]
 fn reconfigure_and_statistics_reset_need_privilege() {
-    assert_refused(send(ALICE, &Message::RequestReconfigure), Errno::UserIdMissing);
+    assert_refused(send(ALICE, &Message::RequestReconfigure), Errno::ESLURM_USER_ID_MISSING);
     assert!(matches!(send(SLURM_UID, &Message::RequestReconfigure), Action::Reconfigure));
     let sdiag =
         |uid, command_id| send(uid, &Message::RequestStatsInfo(StatsRequest { command_id }));
-    assert_refused(sdiag(ALICE, STATS_RESET), Errno::AccessDenied);
+    assert_refused(sdiag(ALICE, STATS_RESET), Errno::ESLURM_ACCESS_DENIED);
     assert!(matches!(sdiag(ALICE, 1), Action::Statistics { reset: false }));
     assert!(matches!(sdiag(0, STATS_RESET), Action::Statistics { reset: true }));
 }
@@ -163,20 +163,22 @@ fn only_owner_and_slurm_user_may_notify() {
         |job| Message::RequestJobNotify(JobNotify { step_id: StepId::job(job), message: None });
     assert!(matches!(send(ALICE, &notice(1)), Action::NotifyClient(..)));
     assert!(matches!(send(SLURM_UID, &notice(1)), Action::NotifyClient(..)));
-    assert_refused(send(BOB, &notice(1)), Errno::UserIdMissing);
-    assert_refused(send(ALICE, &notice(2)), Errno::InvalidJobId);
+    assert_refused(send(BOB, &notice(1)), Errno::ESLURM_USER_ID_MISSING);
+    assert_refused(send(ALICE, &notice(2)), Errno::ESLURM_INVALID_JOB_ID);
 }
 
 #[test]
 fn sbcast_needs_the_owner_and_a_running_job() {
     let cluster = cluster();
     let view = crate::ViewContext::new(&cluster, NOW);
-    for (uid, errno) in
-        [(BOB, Errno::UserIdMissing), (0, Errno::UserIdMissing), (ALICE, Errno::JobPending)]
-    {
+    for (uid, errno) in [
+        (BOB, Errno::ESLURM_USER_ID_MISSING),
+        (0, Errno::ESLURM_USER_ID_MISSING),
+        (ALICE, Errno::ESLURM_JOB_PENDING),
+    ] {
         assert_eq!(
             sbcast_credential(user(uid), StepId::job(1), &view).unwrap_err(),
-            Refused::from(errno)
+            Refusal::from(errno)
         );
     }
 }

@@ -4,7 +4,7 @@ use flurm_base::slurm::SHARED_FORCE;
 use flurm_model::Overridable::{ExclusiveTopology, PartitionTopology};
 use flurm_model::{
     Cluster, ClusterAct, Errno, Job, JobDefaults, Limit, NodeName, Operation, OverSubscribe,
-    PartitionConf, PartitionName, PartitionState,
+    PartitionConf, PartitionName, PartitionState, Refusal,
 };
 use flurm_wire::records::{DeletePartition, UpdatePartition};
 use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
@@ -12,7 +12,6 @@ use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64};
 use crate::action::Action;
 use crate::job::submit::{limit, memory, nodes, text};
 use crate::node::selection;
-use crate::refused::Refused;
 use crate::request::{Gather, ReplyKind, Rpc};
 
 /// Pairs of (set, clear) bits in an update's flags (slurm.h, `PART_FLAG_*`).
@@ -31,16 +30,18 @@ pub(crate) fn answer(
     rpc: Rpc<'_>,
     change: &UpdatePartition,
     create: bool,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let name = change.name.clone().filter(|name| !name.is_empty());
-    let name = PartitionName::from(name.ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?);
+    let name = PartitionName::from(
+        name.ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_PARTITION_NAME))?,
+    );
     let mut conf = match (cluster.partition(&name), create) {
         (Some(_), true) => {
             let text = format!("{name}: partition already exists");
-            return Err(Refused::because(Errno::InvalidPartitionName.number(), text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_PARTITION_NAME, text));
         }
-        (None, false) => return Err(Errno::InvalidPartitionName.into()),
+        (None, false) => return Err(Errno::ESLURM_INVALID_PARTITION_NAME.into()),
         (Some(partition), false) => (*partition.conf).clone(),
         (None, true) => PartitionConf { name, nodes_min: 1, ..PartitionConf::default() },
     };
@@ -50,7 +51,7 @@ pub(crate) fn answer(
     let is_running = |job: &Job| job.partition == conf.name && !job.base.is_terminal();
     if conf.qos != qos && cluster.holding().any(is_running) {
         let text = "the QOS of a partition cannot change while jobs run in it";
-        return Err(Refused::because(Errno::PartitionInUse.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_PARTITION_IN_USE, text));
     }
     let by = caller.actor(cluster.settings());
     let overrides = topology_overrides(change, &conf.name, cluster)?;
@@ -64,11 +65,13 @@ pub(crate) fn answer(
 }
 
 /// Handles `scontrol delete partition`.
-pub(crate) fn delete(rpc: Rpc<'_>, delete: &DeletePartition) -> Result<Action, Refused> {
+pub(crate) fn delete(rpc: Rpc<'_>, delete: &DeletePartition) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let name = delete.name.as_deref().unwrap_or("");
     let partition = PartitionName::from(name);
-    cluster.partition(&partition).ok_or_else(|| Refused::from(Errno::InvalidPartitionName))?;
+    cluster
+        .partition(&partition)
+        .ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_PARTITION_NAME))?;
     let by = caller.actor(cluster.settings());
     let command = Operation::DeletePartition { by, partition }.at(now);
     Ok(Action::Propose(Box::new(command), ReplyKind::Code))
@@ -81,7 +84,7 @@ fn apply(
     change: &UpdatePartition,
     conf: &mut PartitionConf,
     cluster: &Cluster,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     check_qos(change, cluster)?;
     if change.nodes.is_some() {
         put_nodes(change, conf, cluster)?;
@@ -143,14 +146,14 @@ fn apply(
 }
 
 /// Refuses an update that names an unknown QOS, or a relative one that another partition has.
-fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refused> {
+fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refusal> {
     let qos = change.qos_char.as_ref().and_then(|name| cluster.qos(&name.to_lowercase()));
     if let Some(qos) = qos.filter(|qos| qos.has(flurm_conf::associations::qos_flags::RELATIVE)) {
         let mut others = cluster
             .partitions()
             .filter(|one| Some(one.conf.name.as_str()) != change.name.as_deref());
         if others.any(|one| one.conf.qos.as_ref() == Some(&qos.name)) {
-            return Err(Refused::plain(flurm_wire::Errno::ESLURM_INVALID_RELATIVE_QOS.0));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_RELATIVE_QOS));
         }
     }
     let lists = [&change.allow_qos, &change.deny_qos].into_iter().flatten();
@@ -161,7 +164,7 @@ fn check_qos(change: &UpdatePartition, cluster: &Cluster) -> Result<(), Refused>
     };
     match names.chain(change.qos_char.as_deref()).all(exists) {
         true => Ok(()),
-        false => Err(Refused::plain(flurm_wire::Errno::ESLURM_INVALID_QOS.0)),
+        false => Err(Refusal::from(Errno::ESLURM_INVALID_QOS)),
     }
 }
 
@@ -170,14 +173,14 @@ fn topology_overrides(
     change: &UpdatePartition,
     partition: &str,
     cluster: &Cluster,
-) -> Result<Vec<ClusterAct>, Refused> {
+) -> Result<Vec<ClusterAct>, Refusal> {
     let name = change.topology_name.as_deref().map(|it| Some(it).filter(|name| !name.is_empty()));
     if let Some(Some(name)) = name
         && cluster.settings().fabric.topology(name).is_none()
         && name != flurm_conf::Topologies::DEFAULT_NAME
     {
         let text = format!("no topology is named {name}");
-        return Err(Refused::because(Errno::RequestedTopoConfigUnavailable.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_REQUESTED_TOPO_CONFIG_UNAVAILABLE, text));
     }
     let (set, clear) = FLAG_EXCLUSIVE_TOPO;
     let exclusive =
@@ -191,7 +194,7 @@ fn put_nodes(
     change: &UpdatePartition,
     conf: &mut PartitionConf,
     cluster: &Cluster,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let text = change.nodes.clone().unwrap_or_default();
     let names = selection::update(cluster, &conf.nodes, &text, "Nodes")?;
     let names: std::collections::BTreeSet<NodeName> = names.into_iter().collect();
@@ -235,7 +238,7 @@ fn put_flags(flags: u32, conf: &mut PartitionConf) {
     }
 }
 
-fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), Refused> {
+fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), Refusal> {
     let split = |list: &String| -> Vec<String> {
         let all = list.eq_ignore_ascii_case("ALL");
         let names = list.split(',').filter(|name| !name.is_empty() && !all);
@@ -266,13 +269,13 @@ fn put_lists(change: &UpdatePartition, conf: &mut PartitionConf) -> Result<(), R
     }
     if let Some(defaults) = &change.job_defaults_str {
         let Some(defaults) = JobDefaults::parse(defaults) else {
-            return Err(Refused::plain(flurm_wire::Errno::ESLURM_INVALID_JOB_DEFAULTS.0));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_JOB_DEFAULTS));
         };
         conf.job_defaults = defaults.text();
     }
     if let Some(weights) = &change.billing_weights_str {
         if !weights.split(',').filter(|part| !part.is_empty()).all(is_weight) {
-            return Err(Refused::plain(flurm_wire::Errno::ESLURM_INVALID_TRES_BILLING_WEIGHTS.0));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_TRES_BILLING_WEIGHTS));
         }
         conf.billing_weights = text(&change.billing_weights_str);
     }

@@ -2,14 +2,14 @@
 
 use flurm_base::JobId;
 use flurm_model::{
-    Cluster, Errno, Operation, Trigger, TriggerAct, TriggerArgument, Watched, trigger_events as on,
+    Cluster, Errno, Operation, Refusal, Trigger, TriggerAct, TriggerArgument, Watched,
+    trigger_events as on,
 };
 use flurm_wire::messages::{Trigger as Sent, Triggers};
 use flurm_wire::{Message, NO_VAL};
 
 use crate::action::Action;
 use crate::job::submit::nodes;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 use crate::view::context::ViewContext;
 
@@ -58,24 +58,24 @@ pub fn program_of(message: &Message) -> Option<&str> {
 
 /// Handles `strigger --set`. Other users than SlurmUser need `allow_user_triggers`, and SlurmUser
 /// must be root so that the controller can switch to them.
-pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Action, Refused> {
+pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     let slurm_uid = settings.slurm_uid;
     if rpc.request.restrictions.forbids_triggers {
         let text = "SlurmctldParameters=disable_triggers forbids new triggers";
-        return Err(Refused::because(flurm_wire::Errno::ESLURM_DISABLED.0, text));
+        return Err(Refusal::new(Errno::ESLURM_DISABLED, text));
     }
     if !settings.user_triggers && !caller.is_slurm_user(settings) {
         let text =
             "only SlurmUser may set triggers without SlurmctldParameters=allow_user_triggers";
-        return Err(Refused::because(Errno::AccessDenied.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_ACCESS_DENIED, text));
     }
     if slurm_uid != 0 && caller.uid != slurm_uid {
         let text = "only SlurmUser may set triggers when SlurmUser is not root";
-        return Err(Refused::because(Errno::AccessDenied.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_ACCESS_DENIED, text));
     }
-    let [sent] = &msg.triggers[..] else { return Err(Errno::NotSupported.into()) };
+    let [sent] = &msg.triggers[..] else { return Err(Errno::ESLURM_NOT_SUPPORTED.into()) };
     let by_sluid = sent.res_type == OF_JOB && sluid_in(sent).is_some();
     let trigger = Trigger {
         of: watched(sent, cluster)?,
@@ -91,14 +91,14 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &Triggers) -> Result<Action, Refused> {
     Ok(Action::Propose(Box::new(Operation::OfTriggers { act }.at(now)), ReplyKind::Code))
 }
 
-fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
+fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refusal> {
     let (known, of) = match sent.res_type {
         OF_JOB => (OF_JOBS, Watched::Job(job_of(sent, cluster)?)),
         OF_NODE => {
             let named = sent.res_id.as_deref().filter(|list| !list.starts_with('*'));
             let names = nodes(&named, "--node")?;
             if names.iter().any(|name| cluster.node(name).is_none()) {
-                return Err(Errno::InvalidNodeName.into());
+                return Err(Errno::ESLURM_INVALID_NODE_NAME.into());
             }
             (OF_NODES | on::IDLE | on::RECONFIG, Watched::Nodes(names))
         }
@@ -110,7 +110,7 @@ fn watched(sent: &Sent, cluster: &Cluster) -> Result<Watched, Refused> {
     };
     if sent.trig_type == 0 || sent.trig_type & !known != 0 {
         let text = "this trigger event is not supported";
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     Ok(of)
 }
@@ -119,24 +119,24 @@ fn sluid_in(sent: &Sent) -> Option<u64> {
     sent.res_id.as_deref().and_then(flurm_wire::token::sluid_of)
 }
 
-fn job_of(sent: &Sent, cluster: &Cluster) -> Result<JobId, Refused> {
+fn job_of(sent: &Sent, cluster: &Cluster) -> Result<JobId, Refusal> {
     if let Some(sluid) = sluid_in(sent) {
         let job = cluster.job_of_attempt(flurm_base::AttemptId(sluid));
-        return Ok(job.ok_or(Errno::InvalidJobId)?.id);
+        return Ok(job.ok_or(Errno::ESLURM_INVALID_JOB_ID)?.id);
     }
     let id = sent.res_id.as_deref().and_then(|id| id.parse().ok()).filter(|id| *id != 0);
-    id.map(JobId).ok_or_else(|| Errno::InvalidJobId.into())
+    id.map(JobId).ok_or_else(|| Errno::ESLURM_INVALID_JOB_ID.into())
 }
 
 /// Clears the triggers that a request describes.
-pub(crate) fn clear(rpc: Rpc<'_>, msg: &Triggers) -> Result<Action, Refused> {
+pub(crate) fn clear(rpc: Rpc<'_>, msg: &Triggers) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
-    let [sent] = &msg.triggers[..] else { return Err(Errno::NoSuchTrigger.into()) };
+    let [sent] = &msg.triggers[..] else { return Err(Errno::ESRCH.into()) };
     let job = if sent.res_type == OF_JOB { Some(job_of(sent, cluster)?) } else { None };
     let id = Some(sent.trig_id).filter(|id| *id != 0);
     let uid = Some(sent.user_id).filter(|uid| *uid != NO_VAL);
     if job.is_none() && id.is_none() && uid.is_none() {
-        return Err(Errno::NoSuchTrigger.into());
+        return Err(Errno::ESRCH.into());
     }
     let by = caller.actor(cluster.settings());
     let act = Box::new(TriggerAct::Clear { by, id, job, uid });

@@ -5,12 +5,11 @@
 
 use flurm_base::Time;
 use flurm_conf::words;
-use flurm_model::{Operation, Tune};
+use flurm_model::{Operation, Refusal, Tune};
 use flurm_wire::{Errno, Message, Release};
 
 use crate::access::rpc::unsupported;
 use crate::action::Action;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Request};
 
 /// The most verbose level, debug5.
@@ -75,11 +74,11 @@ pub fn tune_of(message: &Message, release: Release) -> Option<Tune> {
 }
 
 /// Handles a request that changes a runtime setting.
-pub(crate) fn decide(request: &Request<'_>, now: Time) -> Result<Action, Refused> {
+pub(crate) fn decide(request: &Request<'_>, now: Time) -> Result<Action, Refusal> {
     let release = Release::from_version(request.release).unwrap_or(Release::NEWEST);
     let tune = tune_of(request.message, release).ok_or_else(|| unsupported(request.message))?;
     if matches!(tune, Tune::SchedulerLog(_)) && !request.has_scheduler_log {
-        return Err(Refused::plain(Errno::ESLURM_DISABLED.0));
+        return Err(Refusal::from(Errno::ESLURM_DISABLED));
     }
     Ok(Action::Propose(Box::new(Operation::Tune { tune }.at(now)), ReplyKind::Code))
 }

@@ -117,7 +117,7 @@ fn affected_job(old: &Job, after: &Cluster) -> Option<AffectedJob> {
             true => format!("node {node} was removed"),
             false => format!("node {node} was set DOWN"),
         },
-        _ => new.reason_text.clone(),
+        _ => new.reason_text.to_string(),
     };
     let user = old.spec.user_name.clone().unwrap_or_else(|| old.spec.uid.to_string());
     Some(AffectedJob { id: old.id.0, user, effect, reason })

@@ -57,7 +57,7 @@ pub fn history(records: &[ConfigRecord]) -> Vec<HistoryEntry> {
         let mut stamps = earlier.iter().map(|it| it.config.settings.files);
         HistoryEntry {
             number: files.serial,
-            time: record.at.0 / 1_000_000,
+            time: record.at.micros() / 1_000_000,
             in_force: at + 1 == records.len(),
             same_as: stamps.rfind(|it| it.digest == files.digest).map(|it| it.serial),
             summary: parts.join(", "),

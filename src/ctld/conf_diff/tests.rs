@@ -6,7 +6,7 @@ use flurm_model::{Actor, Cluster, Config, JobSpec, Operation, PartitionName, job
 
 use super::*;
 
-const AT: Time = Time(1_000_000);
+const AT: Time = Time::from_micros(1_000_000);
 const NODES: &str = "NodeName=n[1-4] CPUs=2\nPartitionName=main Nodes=ALL Default=YES\n";
 
 fn files(lines: &str) -> (Conf, FlurmConf) {

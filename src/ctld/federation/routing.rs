@@ -2,7 +2,9 @@
 
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Errno, FederationAct, Operation, Stage, member_bit, origin_of};
+use flurm_model::{
+    Cluster, Errno, FederationAct, Operation, Refusal, Stage, member_bit, origin_of,
+};
 use flurm_wire::dbd::Reroute;
 use flurm_wire::messages::{JobStepKill, kill_flags};
 use flurm_wire::records::JobDesc;
@@ -12,7 +14,6 @@ use super::view::cluster_record;
 use crate::action::Action;
 use crate::job::target::Target;
 use crate::job::update::target_of;
-use crate::refused::Refused;
 use crate::request::ReplyKind;
 use crate::requests::table::federated;
 
@@ -101,7 +102,7 @@ pub fn reroute(message: &Message, release: u16, cluster: &Cluster) -> Option<Mes
     let Some(record) = record.filter(|record| is_up && record.control_port != 0) else {
         let name = federation.names(member_bit(member));
         let text = format!("job {id} is controlled by cluster {name}, which is unreachable");
-        return Some(Refused::because(Errno::FederationLock.number(), text).message());
+        return Some(Refusal::new(Errno::ESLURM_FED_JOB_LOCK, text).into());
     };
     let reroute = Reroute { working_cluster_rec: Some(record), stepmgr: None };
     Some(Message::ResponseSlurmRerouteMsg(Box::new(reroute)))

@@ -106,7 +106,7 @@ fn job(spec: &JobSpec) -> JobDesc {
         reboot: flag(spec.reboot.then_some(true)),
         wait_all_nodes: flag(spec.wait_all_nodes),
         alloc_node: text(&spec.submit_host),
-        submit_line: text(&spec.submit_line),
+        submit_line: spec.submit_line.as_deref().map(Into::into),
         alloc_sid: spec.alloc_sid,
         reservation: text(&spec.requests.reservation_text()),
         job_size_str: spec.requests.details.node_counts.as_deref().map(Into::into),

@@ -2,14 +2,13 @@
 
 use flurm_base::{AttemptId, RequestKey};
 use flurm_model::shape::request::flags;
-use flurm_model::{Cluster, Errno, JobSpec, Reply};
+use flurm_model::{Cluster, Errno, JobSpec, Refusal, Reply};
+use flurm_wire::Message;
 use flurm_wire::records::JobDesc;
-use flurm_wire::{Errno as WireErrno, Message};
 
 use crate::access::identity::Level;
 use crate::access::{self, AccessSubject};
 use crate::job::submit::{Submitter, owner_uid};
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Request};
 
 /// Describes the submitter. The owner's name and groups are included only if the caller may submit
@@ -41,18 +40,23 @@ pub(crate) fn admit(
     desc: &JobDesc,
     spec: &mut JobSpec,
     cluster: &Cluster,
-) -> Result<(), Refused> {
-    crate::job::constraint::check(cluster, spec, spec.features.as_deref(), Errno::InvalidFeature)?;
+) -> Result<(), Refusal> {
+    crate::job::constraint::check(
+        cluster,
+        spec,
+        spec.features.as_deref(),
+        Errno::ESLURM_INVALID_FEATURE,
+    )?;
     crate::job::constraint::check(
         cluster,
         spec,
         spec.requests.prefer.as_deref(),
-        Errno::InvalidPrefer,
+        Errno::ESLURM_INVALID_PREFER,
     )?;
     crate::options::values::refuse_on_cluster(spec, cluster)?;
     // A leading `*` marks a default.
     if desc.wckey.as_deref().is_some_and(|name| name.starts_with('*')) {
-        return Err(Errno::InvalidWcKey.into());
+        return Err(Errno::ESLURM_INVALID_WCKEY.into());
     }
     mark_defaults(spec, cluster);
     super::choices::resolve(spec, cluster)?;
@@ -63,7 +67,7 @@ pub(crate) fn admit(
     if cluster.settings().one_task_per_core && desc.ntasks_per_core != u16::MAX {
         spec.size.tasks_per_core.get_or_insert(1);
     }
-    Ok(cluster.complete_request(spec)?)
+    cluster.complete_request(spec)
 }
 
 /// Sets the flags by which clients tell a default from a request.
@@ -85,7 +89,7 @@ fn check_access(
     request: &Request<'_>,
     spec: &mut JobSpec,
     cluster: &Cluster,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let host = spec.submit_host.clone();
     let submitter = AccessSubject {
         caller: request.identity,
@@ -107,14 +111,14 @@ pub(crate) fn check_frequency(
     spec: &JobSpec,
     cluster: &Cluster,
     gather_s: u64,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let requested = spec.requests.acctg_freq.as_deref().and_then(flurm_conf::task_frequency_s);
     let has_limit = spec.size.memory.or(cluster.settings().memory_default).is_some();
     if gather_s != 0
         && has_limit
         && requested.is_some_and(|requested| requested == 0 || requested > gather_s)
     {
-        return Err(Refused::plain(WireErrno::ESLURMD_INVALID_ACCT_FREQ.0));
+        return Err(Refusal::from(Errno::ESLURMD_INVALID_ACCT_FREQ));
     }
     Ok(())
 }
@@ -161,6 +165,6 @@ pub fn rejected_before(
         Some(_) => return None,
         None => None,
     };
-    let first = Refused::from(cluster.recorded_rejection(&key?)?);
-    (errno != Some(first.errno)).then(|| first.message())
+    let first = cluster.recorded_rejection(&key?)?;
+    (errno != Some(first.errno.0)).then(|| first.into())
 }

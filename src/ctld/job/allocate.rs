@@ -2,11 +2,11 @@
 
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_model::{
-    AllocClient, Cluster, Errno, Job, JobBase, JobFlags, MEMORY_SET, Operation, Reason,
+    AllocClient, Cluster, Errno, Job, JobBase, JobFlags, MEMORY_SET, Operation, Reason, Refusal,
 };
 use flurm_wire::messages::{CompleteJobAllocation, ReturnCode, SrunTimeout};
 use flurm_wire::records::{Allocation, JobDesc};
-use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release, StepId};
+use flurm_wire::{Message, NO_VAL, Release, StepId};
 
 use crate::access::job::{job_to_report, visible_job};
 use crate::access::visibility::Visibility;
@@ -14,7 +14,6 @@ use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::remote;
 use crate::job::submit::{allocation_job, text};
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Request, Rpc};
 use crate::view::context::{ViewContext, memory, ordered_hosts, unix};
 use crate::view::job_shape::ANY;
@@ -27,7 +26,7 @@ const READY_JOB: u32 = 2;
 const READY_PROLOG: u32 = 4;
 
 /// Validates an allocation request and proposes the job.
-pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
+pub(crate) fn allocate(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refusal> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let mut spec = Box::new(allocation_job(desc, &submitter_of(request, desc, cluster))?);
@@ -57,20 +56,20 @@ pub(crate) fn info(
     visibility: Visibility<'_>,
     step: StepId,
     view: &ViewContext<'_>,
-) -> Result<Message, Refused> {
+) -> Result<Message, Refusal> {
     let job = visible_job(visibility, view.cluster, step.job_id)?;
     match job.base {
         JobBase::Running | JobBase::Suspended => {}
-        JobBase::Pending => return Err(Errno::JobPending.into()),
-        _ => return Err(Errno::AlreadyDone.into()),
+        JobBase::Pending => return Err(Errno::ESLURM_JOB_PENDING.into()),
+        _ => return Err(Errno::ESLURM_ALREADY_DONE.into()),
     }
     Ok(Message::ResponseJobAllocationInfo(Box::new(view.allocation_info(job))))
 }
 
 /// Whether a job's nodes are ready for its steps.
-pub(crate) fn ready(cluster: &Cluster, job_id: u32) -> Result<Message, Refused> {
-    let job = cluster.job(flurm_base::JobId(job_id)).ok_or(Errno::InvalidJobId);
-    let job = job.map_err(Refused::from)?;
+pub(crate) fn ready(cluster: &Cluster, job_id: u32) -> Result<Message, Refusal> {
+    let job = cluster.job(flurm_base::JobId(job_id)).ok_or(Errno::ESLURM_INVALID_JOB_ID);
+    let job = job.map_err(Refusal::from)?;
     if cluster.awaits_prolog(job) {
         let return_code = READY_JOB;
         return Ok(Message::ResponsePrologExecuting(ReturnCode { return_code }));
@@ -88,15 +87,15 @@ pub(crate) fn ready(cluster: &Cluster, job_id: u32) -> Result<Message, Refused> 
 }
 
 /// Returns the job's actual or scheduled end time.
-pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refused> {
-    let job = cluster.job(flurm_base::JobId(job_id)).ok_or(Errno::InvalidJobId);
-    let job = job.map_err(Refused::from)?;
+pub(crate) fn end_time(cluster: &Cluster, job_id: u32) -> Result<Message, Refusal> {
+    let job = cluster.job(flurm_base::JobId(job_id)).ok_or(Errno::ESLURM_INVALID_JOB_ID);
+    let job = job.map_err(Refusal::from)?;
     let end = job.end.or_else(|| job.time_limit_end());
     Ok(Message::SrunTimeout(SrunTimeout { step_id: StepId::job(job_id), timeout: unix(end) }))
 }
 
 /// Releases an allocation.
-pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Action, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &CompleteJobAllocation) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let job = job_to_report(caller, cluster, end.job.0.job_id)?;
     let is_cancellable = job.base != JobBase::Pending && job.preempt_grace.is_none();
@@ -126,7 +125,7 @@ impl ViewContext<'_> {
     }
 
     /// The error that the client of a pending job prints.
-    fn waiting_errno(&self, job: &Job) -> WireErrno {
+    fn waiting_errno(&self, job: &Job) -> Errno {
         let lacks_nodes = match job.reason {
             Reason::Dependency | Reason::DependencyNeverSatisfied | Reason::BeginTime => {
                 self.lacks_usable_nodes(job)
@@ -134,9 +133,9 @@ impl ViewContext<'_> {
             _ => self.estimates.is_some_and(|it| it.is_short_of_nodes(job.id)),
         };
         match lacks_nodes && !self.needs_busy_node(job) {
-            true => WireErrno::ESLURM_NODE_NOT_AVAIL,
+            true => Errno::ESLURM_NODE_NOT_AVAIL,
             // The test of a new job does not look at `MaxTime`.
-            false if job.reason == Reason::PartitionTimeLimit => WireErrno::SLURM_SUCCESS,
+            false if job.reason == Reason::PartitionTimeLimit => Errno::SLURM_SUCCESS,
             false => pending_errno(job.reason),
         }
     }
@@ -192,45 +191,45 @@ impl ViewContext<'_> {
 }
 
 /// Maps a pending reason to the error that clients print while they wait (`job_allocate`).
-pub(super) fn pending_errno(reason: Reason) -> WireErrno {
+pub(super) fn pending_errno(reason: Reason) -> Errno {
     match reason {
-        Reason::Reservation => WireErrno::ESLURM_RESERVATION_NOT_USABLE,
-        Reason::HeldUser | Reason::HeldAdmin => WireErrno::ESLURM_JOB_HELD,
-        Reason::RequiredNodeNotAvailable => WireErrno::ESLURM_NODE_NOT_AVAIL,
-        Reason::PartitionDown | Reason::PartitionInactive => WireErrno::ESLURM_PARTITION_DOWN,
+        Reason::Reservation => Errno::ESLURM_RESERVATION_NOT_USABLE,
+        Reason::HeldUser | Reason::HeldAdmin => Errno::ESLURM_JOB_HELD,
+        Reason::RequiredNodeNotAvailable => Errno::ESLURM_NODE_NOT_AVAIL,
+        Reason::PartitionDown | Reason::PartitionInactive => Errno::ESLURM_PARTITION_DOWN,
         Reason::QosNotAllowed
         | Reason::AccountNotAllowed
         | Reason::PartitionNodeLimit
         | Reason::PartitionTimeLimit
-        | Reason::PartitionConfig => WireErrno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
-        _ => WireErrno::SLURM_SUCCESS,
+        | Reason::PartitionConfig => Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
+        _ => Errno::SLURM_SUCCESS,
     }
 }
 
 /// The reply to an `--immediate` allocation that is pending for `reason`.
 pub fn immediate_refusal(reason: Reason) -> Message {
     let errno = match reason {
-        Reason::Priority => WireErrno::ESLURM_NOT_TOP_PRIORITY,
+        Reason::Priority => Errno::ESLURM_NOT_TOP_PRIORITY,
         Reason::HeldUser
         | Reason::HeldAdmin
         | Reason::BeginTime
         | Reason::Dependency
         | Reason::DependencyNeverSatisfied
-        | Reason::Reservation => WireErrno::ESLURM_DEPENDENCY,
+        | Reason::Reservation => Errno::ESLURM_DEPENDENCY,
         Reason::PartitionConfig
         | Reason::PartitionNodeLimit
         | Reason::QosNotAllowed
-        | Reason::AccountNotAllowed => WireErrno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
-        Reason::PartitionDown => WireErrno::ESLURM_PARTITION_DOWN,
-        Reason::RequiredNodeNotAvailable => WireErrno::ESLURM_NODE_NOT_AVAIL,
-        Reason::Licenses => WireErrno::ESLURM_LICENSES_UNAVAILABLE,
-        _ if reason.is_limit() => WireErrno::ESLURM_ACCOUNTING_POLICY,
+        | Reason::AccountNotAllowed => Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
+        Reason::PartitionDown => Errno::ESLURM_PARTITION_DOWN,
+        Reason::RequiredNodeNotAvailable => Errno::ESLURM_NODE_NOT_AVAIL,
+        Reason::Licenses => Errno::ESLURM_LICENSES_UNAVAILABLE,
+        _ if reason.is_limit() => Errno::ESLURM_ACCOUNTING_POLICY,
         _ => return not_now(),
     };
-    Refused::plain(errno.0).message()
+    errno.into()
 }
 
 /// The reply to an `--immediate` allocation that cannot start.
 pub fn not_now() -> Message {
-    Refused::plain(WireErrno::ESLURM_NODES_BUSY.0).message()
+    Errno::ESLURM_NODES_BUSY.into()
 }

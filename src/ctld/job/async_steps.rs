@@ -1,15 +1,15 @@
 //! `srun --async` and swait. The controllers do for them what a job's step manager does in Slurm.
 
-use flurm_base::slurm::EAGAIN;
 use flurm_model::shape::task::Variables;
-use flurm_model::{AsyncChange, Cluster, Errno, Job, Operation, Step, StepLaunch, step_flags};
+use flurm_model::{
+    AsyncChange, Cluster, Errno, Job, Operation, Refusal, Step, StepLaunch, step_flags,
+};
 use flurm_wire::messages::StepsDrainedSubscribe;
 use flurm_wire::records::{Credential, LaunchParams, LaunchTasks, NodeTasks, StepCreate};
 use flurm_wire::{NO_VAL, NO_VAL16, Reader, Release, StepId, Wire, Writer};
 
 use crate::action::Action;
 use crate::job::het::compressed;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc, code};
 use crate::view::context::{ViewContext, ordered_hosts};
 
@@ -26,8 +26,8 @@ pub(crate) fn step_launch(
     cluster: &Cluster,
     job: &Job,
     msg: &StepCreate,
-) -> Result<StepLaunch, Refused> {
-    let invalid = |text: &str| Refused::because(Errno::InvalidFeature.number(), text);
+) -> Result<StepLaunch, Refusal> {
+    let invalid = |text: &str| Refusal::new(Errno::ESLURM_INVALID_FEATURE, text);
     if !cluster.has_step_manager(job) {
         return Err(invalid(
             "--async needs PrologFlags=Contain, and a job with --stepmgr that is not heterogeneous",
@@ -37,7 +37,7 @@ pub(crate) fn step_launch(
         && (msg.immediate, msg.step_id.step_id, msg.step_id.step_het_comp) == (0, NO_VAL, NO_VAL);
     let params = msg.launch_params.as_deref().filter(|params| is_plain && !params.pty);
     let params = params.ok_or_else(|| invalid("this kind of step cannot be asynchronous"))?;
-    let unsupported = |text: &str| Refused::because(Errno::NotSupported.number(), text);
+    let unsupported = |text: &str| Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text);
     if mpi_plugin_id(params).is_none() {
         return Err(unsupported("--async supports only --mpi=none and --mpi=pmix"));
     }
@@ -60,19 +60,20 @@ fn mpi_plugin_id(params: &LaunchParams) -> Option<u32> {
 }
 
 /// Handles the request of swait, which the job's node has authorized and relayed.
-pub(crate) fn subscribe(rpc: Rpc<'_>, msg: &StepsDrainedSubscribe) -> Result<Action, Refused> {
+pub(crate) fn subscribe(rpc: Rpc<'_>, msg: &StepsDrainedSubscribe) -> Result<Action, Refusal> {
     let Rpc { cluster, now, .. } = rpc;
-    let job = cluster.job(flurm_base::JobId(msg.step_id.job_id)).ok_or(Errno::InvalidJobId)?.id;
+    let job =
+        cluster.job(flurm_base::JobId(msg.step_id.job_id)).ok_or(Errno::ESLURM_INVALID_JOB_ID)?.id;
     let host = msg.host.clone().filter(|host| !host.is_empty() && msg.port != 0);
-    let client = (host.ok_or(Errno::InvalidNodeName)?, msg.port);
+    let client = (host.ok_or(Errno::ESLURM_INVALID_NODE_NAME)?, msg.port);
     Ok(if cluster.are_steps_drained(job) {
-        Action::Reply(code(flurm_wire::Errno::ESLURM_STEPS_DRAINED.0))
+        Action::Reply(code(Errno::ESLURM_STEPS_DRAINED.0))
     } else if cluster.has_room_for_subscriber(job) {
         let command =
             Operation::OfAsyncSteps { change: AsyncChange::Subscribe(job, client) }.at(now);
         Action::Propose(Box::new(command), ReplyKind::Code)
     } else {
-        Action::Reply(code(EAGAIN))
+        Action::Reply(Errno::EAGAIN.into())
     })
 }
 

@@ -1,6 +1,6 @@
 //! sbatch and `scontrol write batch_script`.
 
-use flurm_model::{Cluster, Operation};
+use flurm_model::{Cluster, Operation, Refusal};
 use flurm_wire::messages::BatchScript;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, Message};
@@ -10,10 +10,9 @@ use crate::access::job::owned_job;
 use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::submit::batch_job;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 
-pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
+pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refusal> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let mut spec = Box::new(batch_job(desc, &submitter_of(request, desc, cluster))?);
@@ -24,11 +23,11 @@ pub(crate) fn submit(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
     Ok(Action::Propose(Box::new(command), ReplyKind::Submitted))
 }
 
-pub(crate) fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Action, Refused> {
+pub(crate) fn script(caller: Identity, id: u32, cluster: &Cluster) -> Result<Action, Refusal> {
     let job = owned_job(caller, cluster, id)?;
     let script = cluster.script_of(&job.spec).ok_or_else(|| {
         let text = format!("job {id} has no batch script");
-        Refused::because(Errno::ESLURM_JOB_SCRIPT_MISSING.0, text)
+        Refusal::new(Errno::ESLURM_JOB_SCRIPT_MISSING, text)
     })?;
     let script = Some(script.into_owned());
     Ok(Action::Reply(Message::ResponseBatchScript(BatchScript { script })))

@@ -3,13 +3,11 @@
 use std::borrow::Cow;
 
 use flurm_model::{
-    Cluster, Constraint, EXTRA_TERMS_MAX, Errno, ExtraConstraint, JobSpec, job_spec,
+    Cluster, Constraint, EXTRA_TERMS_MAX, Errno, ExtraConstraint, JobSpec, Refusal, job_spec,
 };
 
-use crate::refused::Refused;
-
 /// Requires every `--batch` feature to appear in `--constraint` (`_valid_batch_features`).
-pub(crate) fn check_batch(spec: &JobSpec) -> Result<(), Refused> {
+pub(crate) fn check_batch(spec: &JobSpec) -> Result<(), Refusal> {
     let Some(text) = spec.requests.batch_features.as_deref() else { return Ok(()) };
     let constraint = spec.features.as_deref().and_then(Constraint::parse).unwrap_or_default();
     let requested = constraint.names();
@@ -17,13 +15,13 @@ pub(crate) fn check_batch(spec: &JobSpec) -> Result<(), Refused> {
         None => Ok(()),
         Some(name) => {
             let text = format!("--batch={name} is not among the features of --constraint");
-            Err(Refused::because(Errno::BatchConstraint.number(), text))
+            Err(Refusal::new(Errno::ESLURM_BATCH_CONSTRAINT, text))
         }
     }
 }
 
 /// With `extra_constraints`, refuses an `--extra` that is no expression.
-pub(crate) fn check_extra(cluster: &Cluster, extra: Option<&str>) -> Result<(), Refused> {
+pub(crate) fn check_extra(cluster: &Cluster, extra: Option<&str>) -> Result<(), Refusal> {
     let extra =
         extra.filter(|text| !text.is_empty() && cluster.setting_details().has_extra_constraints);
     if extra.is_none_or(|text| ExtraConstraint::parse(text).is_some()) {
@@ -32,7 +30,7 @@ pub(crate) fn check_extra(cluster: &Cluster, extra: Option<&str>) -> Result<(), 
     let text = format!(
         "--extra must be an expression of at most {EXTRA_TERMS_MAX} terms, such as a>=2&b=x"
     );
-    Err(Refused::because(flurm_wire::Errno::ESLURM_INVALID_EXTRA.0, text))
+    Err(Refusal::new(Errno::ESLURM_INVALID_EXTRA, text))
 }
 
 /// Refuses a malformed expression, or a feature that no node has or can get for the job's user.
@@ -41,20 +39,17 @@ pub(crate) fn check(
     spec: &JobSpec,
     text: Option<&str>,
     errno: Errno,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let Some(text) = text else { return Ok(()) };
     let Some(constraint) = Constraint::parse(text) else {
-        return Err(Refused::because(
-            errno.number(),
-            format!("{text}: invalid feature expression"),
-        ));
+        return Err(Refusal::new(errno, format!("{text}: invalid feature expression")));
     };
     if !cluster.allows_features(&constraint) {
         let text =
             "changeable features are mutually exclusive, or combined with brackets or counts";
-        return Err(Refused::because(errno.number(), text));
+        return Err(Refusal::new(errno, text));
     }
-    if errno == Errno::InvalidPrefer && !validates_prefer(cluster) {
+    if errno == Errno::ESLURM_INVALID_PREFER && !validates_prefer(cluster) {
         return Ok(());
     }
     let must_be_active =
@@ -69,7 +64,7 @@ pub(crate) fn check(
         None => Ok(()),
         Some(name) => {
             let text = format!("no node has the feature {name}");
-            Err(Refused::because(errno.number(), text))
+            Err(Refusal::new(errno, text))
         }
     }
 }

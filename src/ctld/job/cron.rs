@@ -1,14 +1,13 @@
 //! `scrontab`: a user's crontab and its jobs (`crontab.c`, `cron.c`).
 
-use flurm_model::{Cluster, Cron, Errno, JobSpec, Operation, Reply};
+use flurm_model::{Cluster, Cron, Errno, JobSpec, Operation, Refusal, Reply};
 use flurm_wire::messages::{CrontabRequest, CrontabResponse, CrontabUpdate, CrontabUpdateResponse};
 use flurm_wire::records::{CronEntry, JobDesc};
-use flurm_wire::{Bits, Errno as WireErrno, Message};
+use flurm_wire::{Bits, Message};
 
 use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::submit::batch_job;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 
 // Flags for the fields that are `*` (cron.h, `CRON_WILD_*`).
@@ -19,18 +18,19 @@ const WILD_MONTH: u32 = 1 << 4;
 const WILD_WEEKDAY: u32 = 1 << 5;
 
 /// A site without `ScronParameters=enable` has no crontabs.
-fn check_enabled(cluster: &Cluster) -> Result<(), Refused> {
-    if cluster.settings().crontabs { Ok(()) } else { Err(Refused::plain(WireErrno::SLURM_ERROR.0)) }
+fn check_enabled(cluster: &Cluster) -> Result<(), Refusal> {
+    if cluster.settings().crontabs { Ok(()) } else { Err(Refusal::from(Errno::SLURM_ERROR)) }
 }
 
 /// Answers `scrontab -l`.
-pub(crate) fn shown(rpc: Rpc<'_>, msg: &CrontabRequest) -> Result<Action, Refused> {
+pub(crate) fn shown(rpc: Rpc<'_>, msg: &CrontabRequest) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, .. } = rpc;
     check_enabled(cluster)?;
     if caller.uid != msg.uid && !caller.is_operator(cluster.settings()) {
-        return Err(Errno::UserIdMissing.into());
+        return Err(Errno::ESLURM_USER_ID_MISSING.into());
     }
-    let crontab = cluster.crontab(msg.uid).ok_or_else(|| Refused::from(Errno::JobScriptMissing))?;
+    let crontab =
+        cluster.crontab(msg.uid).ok_or_else(|| Refusal::from(Errno::ESLURM_JOB_SCRIPT_MISSING))?;
     let disabled = crontab.disabled.iter().map(|lines| numbers(*lines)).collect::<Vec<_>>();
     Ok(Action::Reply(Message::ResponseCrontab(CrontabResponse {
         crontab: Some(crontab.text.clone()),
@@ -39,13 +39,13 @@ pub(crate) fn shown(rpc: Rpc<'_>, msg: &CrontabRequest) -> Result<Action, Refuse
 }
 
 /// Replaces or removes a crontab.
-pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Action, Refused> {
+pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     check_enabled(cluster)?;
     let settings = cluster.settings();
     let own = caller.uid == msg.uid && caller.gid == msg.gid;
     if !own && !caller.is_slurm_user(settings) {
-        return Ok(Action::Reply(refused((0, 0), &Errno::UserIdMissing.into())));
+        return Ok(Action::Reply(refused((0, 0), &Errno::ESLURM_USER_ID_MISSING.into())));
     }
     let mut specs = Vec::with_capacity(msg.jobs.len());
     for desc in &msg.jobs {
@@ -63,12 +63,12 @@ pub(crate) fn set(rpc: Rpc<'_>, msg: &CrontabUpdate) -> Result<Action, Refused> 
 }
 
 /// Builds and validates the job of one crontab entry.
-fn job(rpc: Rpc<'_>, msg: &CrontabUpdate, desc: &JobDesc) -> Result<JobSpec, Refused> {
+fn job(rpc: Rpc<'_>, msg: &CrontabUpdate, desc: &JobDesc) -> Result<JobSpec, Refusal> {
     let Rpc { request, cluster, .. } = rpc;
     let mut desc = desc.clone();
     (desc.user_id, desc.group_id) = (msg.uid, msg.gid);
     let entry = desc.crontab_entry.take();
-    let entry = entry.ok_or_else(|| Refused::plain(WireErrno::SLURM_ERROR.0))?;
+    let entry = entry.ok_or_else(|| Refusal::from(Errno::SLURM_ERROR))?;
     let mut spec = batch_job(&desc, &submitter_of(request, &desc, cluster))?;
     admit(request, &desc, &mut spec, cluster)?;
     spec.cron = Some(Box::new(times(&entry)));
@@ -122,13 +122,13 @@ fn numbers((first, last): (u32, u32)) -> String {
 }
 
 /// Builds the refusal of a crontab, with the range of the offending lines.
-pub fn refused(lines: (u32, u32), why: &Refused) -> Message {
+pub fn refused(lines: (u32, u32), why: &Refusal) -> Message {
     Message::ResponseUpdateCrontab(CrontabUpdateResponse {
         err_msg: (!why.text.is_empty()).then(|| why.text.clone()),
         job_submit_user_msg: None,
         failed_lines: Some(numbers(lines)),
         jobids: Vec::new(),
-        return_code: why.errno,
+        return_code: why.errno.0,
     })
 }
 
@@ -136,9 +136,9 @@ pub fn refused(lines: (u32, u32), why: &Refused) -> Message {
 pub(crate) fn committed(reply: &Reply) -> Message {
     let jobids = match reply {
         Reply::CrontabRefused { lines, refusal } => {
-            return refused(*lines, &Refused::from(refusal.clone()));
+            return refused(*lines, refusal);
         }
-        Reply::Refused(refusal) => return refused((0, 0), &Refused::from(refusal.clone())),
+        Reply::Refused(refusal) => return refused((0, 0), refusal),
         Reply::Crontab { jobs } => jobs.iter().map(|job| job.0).collect(),
         _ => Vec::new(),
     };

@@ -4,12 +4,11 @@
 //! Every controller holds all job data. The check precedes the proposal, so requests that
 //! are decided at the same time can exceed a limit by their own size.
 
-use flurm_model::{Cluster, Command, DataGrowth, Errno, Operation};
+use flurm_model::{Cluster, Command, DataGrowth, Errno, Operation, Refusal};
 use flurm_wire::Message;
 
 use crate::Action;
 use crate::job::cron;
-use crate::refused::Refused;
 
 const MB: u64 = 1 << 20;
 /// Default of `MaxJobDataMB`, in bytes.
@@ -42,7 +41,7 @@ impl Budget<'_> {
             let refused = self.charge(command).err()?;
             Some(match command.operation {
                 Operation::SetCrontab { .. } => cron::refused((0, 0), &refused),
-                _ => refused.message(),
+                _ => refused.into(),
             })
         })
     }
@@ -58,7 +57,7 @@ impl Budget<'_> {
         ]
     }
 
-    fn charge(&mut self, command: &Command) -> Result<(), Refused> {
+    fn charge(&mut self, command: &Command) -> Result<(), Refusal> {
         let left =
             |(used, most): (u64, u64)| most.saturating_sub(used).saturating_sub(self.earlier);
         let space = |uid| self.usage(uid).into_iter().map(left).min().unwrap_or(0);
@@ -68,10 +67,10 @@ impl Budget<'_> {
         let refuse = |errno: Errno, whose: &str, key: &str, (used, most): (u64, u64)| {
             let (errno, limit) = match self.disk_space {
                 Some(_) => (
-                    flurm_wire::Errno::ESLURM_WRITING_TO_FILE.0,
+                    Errno::ESLURM_WRITING_TO_FILE,
                     format!("the space for it on the controllers' disks ({} KB)", most / 1024),
                 ),
-                None => (errno.number(), format!("{key} ({})", most / MB)),
+                None => (errno, format!("{key} ({})", most / MB)),
             };
             let text = format!(
                 "job data of {whose} would exceed {limit}: {} KB are stored and the request \
@@ -79,20 +78,20 @@ impl Budget<'_> {
                 used.div_ceil(1024),
                 bytes.saturating_add(self.earlier).div_ceil(1024),
             );
-            Err(Refused::because(errno, text))
+            Err(Refusal::new(errno, text))
         };
         let [user, all] = self.usage(uid);
         // The errors of Slurm's MaxSubmitJobs and MaxJobCount; sbatch retries only the second.
         if bytes > left(user) {
             return refuse(
-                Errno::AccountingPolicy,
+                Errno::ESLURM_ACCOUNTING_POLICY,
                 &format!("UID {uid}"),
                 "MaxUserJobDataMB",
                 user,
             );
         }
         if bytes > left(all) {
-            return refuse(Errno::MaxJobCount, "all users", "MaxJobDataMB", all);
+            return refuse(Errno::ESLURM_MAX_JOB_COUNT, "all users", "MaxJobDataMB", all);
         }
         self.earlier += bytes;
         Ok(())
@@ -109,7 +108,7 @@ mod tests {
     use super::*;
     use crate::request::{Gather, ReplyKind};
 
-    const AT: Time = Time(1_000_000);
+    const AT: Time = Time::from_micros(1_000_000);
     const BY: Actor = Actor { uid: 1, privileged: false };
 
     /// A cluster that allows 1 MB for each user and 2 MB in all.

@@ -8,11 +8,10 @@ use flurm_model::{
     Cluster, Command, Errno, JobSpec, LimitUsage, NodeConf, Operation, PartitionConf, Reason,
     Refusal,
 };
-use flurm_wire::{Errno as WireErrno, Message};
+use flurm_wire::Message;
 
 use crate::job::admission::is_accepted;
 use crate::job::constraint::as_validated;
-use crate::refused::Refused;
 use crate::request::ReplyKind;
 
 /// Returns the refusal for a command that submits a job which even an idle cluster could not run.
@@ -35,7 +34,7 @@ pub(crate) fn refuse_infeasible(
         Operation::SetCrontab { specs, .. } => {
             return specs.iter().find_map(|spec| {
                 let lines = spec.cron.as_ref().map_or((0, 0), |cron| cron.lines);
-                Some(crate::job::cron::refused(lines, &infeasible(cluster, spec, at)?.into()))
+                Some(crate::job::cron::refused(lines, &infeasible(cluster, spec, at)?))
             });
         }
         _ => return None,
@@ -51,16 +50,16 @@ pub(crate) fn refuse_infeasible(
             }
             Ok(_) => {}
             Err(refusal) if leaves_record && spec.reject(&refusal) => {}
-            Err(refusal) => return Some(Refused::from(refusal).message()),
+            Err(refusal) => return Some(refusal.into()),
         }
     }
     None
 }
 
 /// The error that accompanies the ID of a batch job, which slurmrestd reports as a warning.
-fn warning(reason: Reason) -> Option<WireErrno> {
+fn warning(reason: Reason) -> Option<Errno> {
     let errno = crate::job::allocate::pending_errno(reason);
-    (errno != WireErrno::SLURM_SUCCESS && reason != Reason::PartitionDown).then_some(errno)
+    (errno != Errno::SLURM_SUCCESS && reason != Reason::PartitionDown).then_some(errno)
 }
 
 /// Tests a new job, notes the results in its request, and returns why it has to wait.
@@ -80,7 +79,7 @@ fn test(cluster: &Cluster, spec: &mut JobSpec, at: Time) -> Result<Reason, Refus
         Err(earlier) if count.is_err() => {
             return Err(earlier);
         }
-        Err(earlier) if earlier.errno == Errno::RequestedPartConfigUnavailable => {
+        Err(earlier) if earlier.errno == Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE => {
             spec.requests.details.set_unselected(true);
             return Err(earlier);
         }
@@ -135,17 +134,18 @@ fn with_missing_resource(
     let lacks = |has: &dyn Fn(&NodeConf) -> bool| !nodes.clone().any(|node| has(&node.conf));
     let size = &spec.size;
     let memory = size.memory.map_or(0, |memory| memory.on_node(1, 0));
-    let resource = if refusal.errno != Errno::RequestedNodeConfigUnavailable || lacks(&|_| true) {
-        return refusal;
-    } else if lacks(&|node| node.cpus >= size.cpus_on_each_node()) {
-        "CPU count per node"
-    } else if lacks(&|node| node.real_memory_mb >= memory) {
-        "Memory specification"
-    } else if lacks(&|node| node.tmp_disk_mb >= size.tmp_disk_mb) {
-        "Temporary disk specification"
-    } else {
-        return refusal;
-    };
+    let resource =
+        if refusal.errno != Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE || lacks(&|_| true) {
+            return refusal;
+        } else if lacks(&|node| node.cpus >= size.cpus_on_each_node()) {
+            "CPU count per node"
+        } else if lacks(&|node| node.real_memory_mb >= memory) {
+            "Memory specification"
+        } else if lacks(&|node| node.tmp_disk_mb >= size.tmp_disk_mb) {
+            "Temporary disk specification"
+        } else {
+            return refusal;
+        };
     refusal.text = format!("{}\n{resource} can not be satisfied", refusal.text);
     refusal
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use flurm_model::{Errno, Job, JobSpec, Mail, Memory, NodeName, Operation, TaskSet};
+use flurm_model::{Errno, Job, JobSpec, Mail, Memory, NodeName, Operation, Refusal, TaskSet};
 use flurm_wire::records::{Allocation, AllocationList, JobDescList, JobInfo};
-use flurm_wire::{Errno as WireErrno, Message, StepId};
+use flurm_wire::{Message, StepId};
 
 use crate::access::job::visible_job;
 use crate::access::visibility::Visibility;
@@ -12,26 +12,22 @@ use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::allocate::client_of;
 use crate::job::submit::{allocation_job, batch_job, owner_uid};
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 use crate::view::context::{ViewContext, ordered_hosts};
-
-/// `SLURM_ERROR`, which Slurm returns for an empty component list.
-const NO_COMPONENTS: u32 = u32::MAX;
 
 /// Validates a hetjob submission, or an allocation request if `interactive`.
 pub(crate) fn submit(
     rpc: Rpc<'_>,
     list: &JobDescList,
     interactive: bool,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     let Rpc { request, cluster, now, .. } = rpc;
-    let Some(first) = list.components.first() else { return Err(Refused::plain(NO_COMPONENTS)) };
+    let Some(first) = list.components.first() else { return Err(Errno::SLURM_ERROR.into()) };
     let mut specs = Vec::with_capacity(list.components.len());
     for (offset, desc) in list.components.iter().enumerate() {
         // As in `_slurm_rpc_allocate_het_job`, even on an idle cluster.
         if interactive && desc.immediate != 0 {
-            return Err(Refused::plain(flurm_wire::Errno::ESLURM_CAN_NOT_START_IMMEDIATELY.0));
+            return Err(Refusal::from(Errno::ESLURM_CAN_NOT_START_IMMEDIATELY));
         }
         let submitter = submitter_of(request, desc, cluster);
         let spec = match interactive || offset > 0 {
@@ -45,7 +41,7 @@ pub(crate) fn submit(
         check(offset, &spec)?;
         if owner_uid(desc, request.identity.uid) != owner_uid(first, request.identity.uid) {
             let text = format!("component {offset} has a different owner than the first");
-            return Err(Refused::because(Errno::UserIdMissing.number(), text));
+            return Err(Refusal::new(Errno::ESLURM_USER_ID_MISSING, text));
         }
         specs.push(spec);
     }
@@ -53,7 +49,7 @@ pub(crate) fn submit(
     for (offset, spec) in specs.iter_mut().enumerate() {
         if let Some(name) = spec.required_and_excluded() {
             let text = format!("component {offset}: another component requires {name}");
-            return Err(Refused::because(Errno::InvalidNodeName.number(), text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, text));
         }
         if offset > 0 {
             // Only the hetjob leader sends mail.
@@ -74,18 +70,18 @@ pub(crate) fn submit(
     Ok(Action::Propose(Box::new(command), kind))
 }
 
-fn check(offset: usize, spec: &JobSpec) -> Result<(), Refused> {
+fn check(offset: usize, spec: &JobSpec) -> Result<(), Refusal> {
     if spec.array.is_some() {
         let text = format!("component {offset}: a hetjob cannot be a job array");
-        return Err(Refused::because(Errno::InvalidArray.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_ARRAY, text));
     }
     if spec.requests_expediting() {
         let text = format!("component {offset}: a hetjob cannot have --requeue=expedite");
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     if offset > 0 && spec.requests.licenses.is_some() {
         let text = format!("{offset}: license request allowed only on leader job");
-        return Err(Refused::because(Errno::InvalidLicenses.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_LICENSES, text));
     }
     Ok(())
 }
@@ -106,11 +102,11 @@ fn exclude_required_nodes(specs: &mut [JobSpec]) {
     }
 }
 
-fn of_component(offset: usize, refused: Refused) -> Refused {
+fn of_component(offset: usize, refused: Refusal) -> Refusal {
     if refused.text.is_empty() {
         return refused;
     }
-    Refused { text: format!("component {offset}: {}", refused.text), ..refused }
+    Refusal { text: format!("component {offset}: {}", refused.text), ..refused }
 }
 
 /// Fills in the hetjob fields.
@@ -128,14 +124,14 @@ pub(crate) fn components(
     visibility: Visibility<'_>,
     step: StepId,
     view: &ViewContext<'_>,
-) -> Result<Message, Refused> {
+) -> Result<Message, Refusal> {
     // `srun --jobid=ARRAY_TASK` of 26.05 sends the task ID in place of the step ID.
     let array = view.cluster.array_index(flurm_base::JobId(step.job_id));
     let task = array.and_then(|array| array.tasks.get(&step.step_id));
     let step = task.map_or(step, |task| StepId::job(task.0));
     let job = visible_job(visibility, view.cluster, step.job_id)?;
     if job.is_led() {
-        return Err(Refused::plain(WireErrno::ESLURM_NOT_HET_JOB_LEADER.0));
+        return Err(Refusal::from(Errno::ESLURM_NOT_HET_JOB_LEADER));
     }
     crate::job::allocate::info(visibility, step, view)?;
     let ids = view.cluster.components(job);

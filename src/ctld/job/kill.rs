@@ -3,25 +3,23 @@
 use std::collections::BTreeSet;
 
 use flurm_base::JobId;
-use flurm_base::slurm::EAGAIN;
 use flurm_base::slurm::signal::{SIGKILL, SIGNAL_MAX};
-use flurm_model::{Command, Errno, Job, JobBase, JobChanges, Operation, Reply, TaskAct};
+use flurm_model::{Command, Errno, Job, JobBase, JobChanges, Operation, Refusal, Reply, TaskAct};
 use flurm_wire::messages::{
     JobStepKill, KillJobs, KillJobsResponse, KilledJob, SelectedStep, kill_flags,
 };
-use flurm_wire::{Errno as WireErrno, Message, NO_VAL, StepId};
+use flurm_wire::{Message, NO_VAL, StepId};
 
 use crate::access::job::{modifiable_job, modifiable_target};
 use crate::action::Action;
 use crate::job::kill_filter::{KillFilter, NamedTasks};
 use crate::job::target::{Found, Target};
-use crate::refused::Refused;
 use crate::request::{Gather, ReplyKind, Rpc, code};
 
 /// Longest `--admin-comment`. Each signalled job gets a copy.
 const ADMIN_COMMENT_BYTES_MAX: usize = 1_024;
 
-pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Action, Refused> {
+pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let named = kill.sjob_id.as_deref().filter(|text| !text.is_empty());
     let target = match named {
@@ -39,9 +37,9 @@ pub(crate) fn kill_job(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Action, Refus
 }
 
 /// Cancels or signals a step.
-pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Action, Refused> {
+pub(crate) fn cancel_step(rpc: Rpc<'_>, kill: &JobStepKill) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, .. } = rpc;
-    let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::AccessDenied)?;
+    let job = modifiable_job(caller, cluster, kill.step_id.job_id, Errno::ESLURM_ACCESS_DENIED)?;
     let mut commands = match crate::job::steps::signal(rpc, job, kill)? {
         Some(mut commands) if kill.signal == SIGKILL => {
             let others = kill_step_in_components(rpc, job, kill)?;
@@ -67,35 +65,35 @@ fn kill_step_in_components(
     rpc: Rpc<'_>,
     job: &Job,
     kill: &JobStepKill,
-) -> Result<Vec<Command>, Refused> {
+) -> Result<Vec<Command>, Refusal> {
     let Rpc { caller, cluster, .. } = rpc;
     let others =
         job.het.iter().filter(|_| !job.is_led()).flat_map(|het| het.members.iter().skip(1));
     let mut commands = Vec::new();
     for id in others.filter(|id| cluster.step(**id, kill.step_id.number()).is_some()) {
-        let component = modifiable_job(caller, cluster, id.0, Errno::AccessDenied)?;
+        let component = modifiable_job(caller, cluster, id.0, Errno::ESLURM_ACCESS_DENIED)?;
         commands.extend(crate::job::steps::signal(rpc, component, kill)?.into_iter().flatten());
     }
     Ok(commands)
 }
 
-fn kill_command(rpc: Rpc<'_>, job: JobId, kill: &JobStepKill) -> Result<Command, Refused> {
+fn kill_command(rpc: Rpc<'_>, job: JobId, kill: &JobStepKill) -> Result<Command, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     check_signal(kill.signal)?;
     let by = caller.actor(cluster.settings());
     Ok(Operation::Kill { job, by, signal: kill.signal, flags: kill.flags }.at(now))
 }
 
-fn check_signal(signal: u16) -> Result<(), Refused> {
+fn check_signal(signal: u16) -> Result<(), Refusal> {
     if signal > SIGNAL_MAX {
         let text = format!("signal {signal} does not exist");
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     Ok(())
 }
 
 /// `scancel --ctld`: signals every job that matches the filters and that the caller may modify.
-pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Action, Refused> {
+pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     check_signal(kill.signal)?;
     let settings = cluster.settings();
@@ -112,7 +110,7 @@ pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Action, Refused
             Ok((found, _)) => found,
             // A job that is gone, or another user's, must not spare the others.
             Err(refusal) => {
-                refused.push((target.job(), refusal.errno));
+                refused.push((target.job(), refusal.errno.0));
                 continue;
             }
         };
@@ -163,11 +161,11 @@ pub(crate) fn kill_jobs(rpc: Rpc<'_>, kill: &KillJobs) -> Result<Action, Refused
 
 /// The updates for `--admin-comment`. They precede `kills`, because a finished job accepts none.
 #[expect(clippy::vec_box, reason = "the type of `Action::ProposeMany`")]
-fn comment_updates(kill: &KillJobs, kills: &[Box<Command>]) -> Result<Vec<Box<Command>>, Refused> {
+fn comment_updates(kill: &KillJobs, kills: &[Box<Command>]) -> Result<Vec<Box<Command>>, Refusal> {
     let Some(text) = &kill.admin_comment else { return Ok(Vec::new()) };
     if text.len() > ADMIN_COMMENT_BYTES_MAX {
         let text = format!("--admin-comment may have at most {ADMIN_COMMENT_BYTES_MAX} bytes");
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     let changes =
         Box::new(JobChanges { admin_comment: Some(text.clone()), ..JobChanges::default() });
@@ -188,8 +186,8 @@ fn comment_updates(kill: &KillJobs, kills: &[Box<Command>]) -> Result<Vec<Box<Co
 /// The error for a named job that the filters exclude.
 fn mismatch(job: &Job) -> (JobId, u32) {
     match job.base.is_terminal() {
-        true => (job.id, Errno::AlreadyDone.number()),
-        false => (job.id, WireErrno::ESLURM_JOB_SIGNAL_FAILED.0),
+        true => (job.id, Errno::ESLURM_ALREADY_DONE.0),
+        false => (job.id, Errno::ESLURM_JOB_SIGNAL_FAILED.0),
     }
 }
 
@@ -205,18 +203,14 @@ fn gather(kill: &KillJobs, jobs: Vec<JobId>, refused: Vec<(JobId, u32)>) -> Gath
 
 /// The text of a job's error, which clients print as it is.
 fn error_text(errno: u32) -> Option<&'static str> {
-    Some(match WireErrno(errno) {
-        WireErrno::SLURM_SUCCESS => return None,
-        WireErrno::ESLURM_ACCESS_DENIED => "Access/permission denied",
-        WireErrno::ESLURM_INVALID_JOB_ID => "Invalid job id specified",
-        WireErrno::ESLURM_ALREADY_DONE => "Job/step already completing or completed",
-        WireErrno::ESLURM_TRANSITION_STATE_NO_UPDATE => {
-            "Job can not be altered now, try again later"
-        }
-        WireErrno::ESLURM_JOB_SCRIPT_MISSING => "Job script not specified",
-        WireErrno::ESLURM_CANNOT_CANCEL_CRON_JOB => {
-            "Cannot cancel scrontab jobs without --cron flag."
-        }
+    Some(match Errno(errno) {
+        Errno::SLURM_SUCCESS => return None,
+        Errno::ESLURM_ACCESS_DENIED => "Access/permission denied",
+        Errno::ESLURM_INVALID_JOB_ID => "Invalid job id specified",
+        Errno::ESLURM_ALREADY_DONE => "Job/step already completing or completed",
+        Errno::ESLURM_TRANSITION_STATE_NO_UPDATE => "Job can not be altered now, try again later",
+        Errno::ESLURM_JOB_SCRIPT_MISSING => "Job script not specified",
+        Errno::ESLURM_CANNOT_CANCEL_CRON_JOB => "Cannot cancel scrontab jobs without --cron flag.",
         _ => "Cannot signal job",
     })
 }
@@ -241,25 +235,25 @@ fn targets(jobs: &[&Job], signal: u16) -> impl Iterator<Item = (JobId, Found)> {
 /// Builds the reply for several committed commands. `replies` are in command order.
 pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
     let errno = |reply: &Reply| match reply {
-        Reply::Refused(refusal) => refusal.errno.number(),
+        Reply::Refused(refusal) => refusal.errno.0,
         Reply::Tasks { outcomes, .. } => {
             let refusals = outcomes.iter().filter_map(|outcome| outcome.refusal.as_ref());
-            refusals.map(|refusal| refusal.errno.number()).max().unwrap_or(0)
+            refusals.map(|refusal| refusal.errno.0).max().unwrap_or(0)
         }
-        _ => WireErrno::SLURM_SUCCESS.0,
+        _ => Errno::SLURM_SUCCESS.0,
     };
     let (jobs, refused) = match gather {
         Gather::FirstRefusal => {
             let refused = replies.iter().find_map(|reply| match reply {
-                Reply::Refused(refusal) => Some(Refused::from(refusal.clone())),
+                Reply::Refused(refusal) => Some(refusal.clone()),
                 _ => None,
             });
-            return refused.map_or_else(|| code(0), |refused| refused.message());
+            return refused.map_or_else(|| code(0), Message::from);
         }
         Gather::Rebooted { names, tells } => {
             return crate::node::power::rebooted(names, *tells, replies);
         }
-        Gather::Again => return code(EAGAIN),
+        Gather::Again => return Errno::EAGAIN.into(),
         Gather::Killed(jobs) => (jobs, &[][..]),
         Gather::PartlyKilled { jobs, refused } | Gather::KillErrors { jobs, refused } => {
             (jobs, &refused[..])
@@ -273,7 +267,7 @@ pub fn committed_many(gather: &Gather, replies: &[Reply]) -> Message {
             array_task_id: task.unwrap_or(NO_VAL),
             ..SelectedStep::default()
         },
-        real_job_id: if error_code == Errno::InvalidJobId.number() { NO_VAL } else { job.0 },
+        real_job_id: if error_code == Errno::ESLURM_INVALID_JOB_ID.0 { NO_VAL } else { job.0 },
         sibling_name: None,
     };
     let updates = replies.len().saturating_sub(jobs.len());

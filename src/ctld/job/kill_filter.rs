@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::JobId;
-use flurm_model::{Cluster, Errno, Job, JobBase, NodeName, TaskSet};
+use flurm_model::{Cluster, Errno, Job, JobBase, NodeName, Refusal, TaskSet};
 use flurm_wire::NO_VAL;
 use flurm_wire::messages::KillJobs;
 
 use crate::job::submit::{named_id, nodes};
-use crate::refused::Refused;
 
 /// The state that scancel sends without `--state` (slurm.h, `JOB_END`).
 const ANY_STATE: u32 = 12;
@@ -24,11 +23,11 @@ pub(super) struct NamedTasks {
 }
 
 impl NamedTasks {
-    pub(super) fn add(&mut self, array: JobId, tasks: TaskSet) -> Result<(), Refused> {
+    pub(super) fn add(&mut self, array: JobId, tasks: TaskSet) -> Result<(), Refusal> {
         self.count += u64::from(tasks.count());
         if self.count > NAMED_TASKS_MAX {
             let text = format!("a request may name at most {NAMED_TASKS_MAX} array tasks");
-            return Err(Refused::because(Errno::NotSupported.number(), text));
+            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
         }
         self.by_array.entry(array).or_default().push(tasks);
         Ok(())
@@ -50,7 +49,7 @@ pub(super) struct KillFilter<'a> {
 }
 
 impl<'a> KillFilter<'a> {
-    pub(super) fn new(kill: &'a KillJobs) -> Result<Self, Refused> {
+    pub(super) fn new(kill: &'a KillJobs) -> Result<Self, Refusal> {
         let filter =
             Self { kill, nodes: nodes(&kill.nodelist, "--nodelist")?.into_iter().collect() };
         let texts = [
@@ -67,7 +66,7 @@ impl<'a> KillFilter<'a> {
             && matches!(kill.state, ANY_STATE | NO_VAL)
             && texts.into_iter().flatten().all(String::is_empty);
         if selects_all {
-            return Err(Refused::plain(flurm_wire::Errno::ESLURM_SIGNAL_JOBS_INVALID.0));
+            return Err(Refusal::from(Errno::ESLURM_SIGNAL_JOBS_INVALID));
         }
         Ok(filter)
     }

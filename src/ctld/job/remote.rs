@@ -75,7 +75,7 @@ mod tests {
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
         let (mut cluster, config) =
             (crate::test_support::new_cluster(), crate::cluster_config(&conf, 0));
-        cluster.apply(&Operation::configure(Box::new(config)).at(Time(1)));
+        cluster.apply(&Operation::configure(Box::new(config)).at(Time::from_micros(1)));
         cluster
     }
 

@@ -1,26 +1,25 @@
 //! `scontrol requeue` and `scontrol requeuehold`.
 
 use flurm_base::slurm::job_state;
-use flurm_model::{RequeueFlags, TaskAct};
+use flurm_model::{Refusal, RequeueFlags, TaskAct};
 use flurm_wire::messages::Requeue;
 
 use crate::access::job::modifiable_target;
 use crate::action::Action;
 use crate::job::target::Target;
-use crate::refused::Refused;
 use crate::request::Rpc;
 
 /// The bit that scontrol sends for `Incomplete`.
 const JOB_INCOMPLETE: u32 = job_state::RUNNING;
 
-pub(crate) fn answer(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Action, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Action, Refusal> {
     let Rpc { request, cluster, .. } = rpc;
     requeue_job(rpc, requeue).or_else(|refused| {
         Ok(Action::Reply(crate::refusal_reply(request.message, &refused, cluster)))
     })
 }
 
-fn requeue_job(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Action, Refused> {
+fn requeue_job(rpc: Rpc<'_>, requeue: &Requeue) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let named = requeue.job_id_str.as_deref().filter(|text| !text.is_empty());
     if crate::slurmd::is_launch_failure(requeue) {

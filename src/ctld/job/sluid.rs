@@ -3,10 +3,9 @@
 //! SLUIDs in job ID expressions are parsed by [`crate::job::target`].
 
 use flurm_base::AttemptId;
-use flurm_model::{Cluster, Errno};
+use flurm_model::{Cluster, Errno, Refusal};
 use flurm_wire::{Message, NO_VAL, StepId};
 
-use crate::refused::Refused;
 use crate::requests::table;
 
 /// Returns a copy of the request with the job ID filled in; `None` if it needs none.
@@ -16,10 +15,10 @@ use crate::requests::table;
 pub(crate) fn with_job_id(
     message: &Message,
     cluster: &Cluster,
-) -> Result<Option<Message>, Refused> {
+) -> Result<Option<Message>, Refusal> {
     let by_sluid = |id: &StepId| id.sluid != 0 && matches!(id.job_id, 0 | NO_VAL);
     let Some(id) = table::job(message).filter(by_sluid) else { return Ok(None) };
-    let job = cluster.job_of_attempt(AttemptId(id.sluid)).ok_or(Errno::InvalidJobId)?;
+    let job = cluster.job_of_attempt(AttemptId(id.sluid)).ok_or(Errno::ESLURM_INVALID_JOB_ID)?;
     let mut message = message.clone();
     table::set_job_id(&mut message, job.id);
     Ok(Some(message))

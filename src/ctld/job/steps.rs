@@ -3,7 +3,9 @@
 pub(crate) use flurm_base::slurm::job_state::RUNNING;
 use flurm_base::slurm::signal::SIGNAL_MAX;
 use flurm_base::{AttemptId, Time};
-use flurm_model::{AskedTres, Command, Errno, Job, JobBase, Limit, NodeName, Operation, Step};
+use flurm_model::{
+    AskedTres, Command, Errno, Job, JobBase, Limit, NodeName, Operation, Refusal, Step,
+};
 use flurm_wire::messages::{JobStepKill, StepComplete, UpdateStep};
 use flurm_wire::records::{StepInfo, StepInfoMsg, StepLayoutAnswer};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP};
@@ -14,7 +16,6 @@ use crate::access::visibility::Visibility;
 use crate::action::Action;
 use crate::job::submit::{limit, number};
 use crate::listing::select::{Records, job_of_steps};
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 use crate::view::context::{ViewContext, clipped, given, seconds, unix};
 
@@ -25,11 +26,11 @@ const SLURM_SIGNALS: std::ops::RangeInclusive<u16> = 991..=999;
 
 /// Handles step completion on a range of nodes, reported by a node or by an srun whose launch
 /// failed.
-pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Action, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let step = end.step_id;
     let job = job_to_report(caller, cluster, step.job_id)?;
-    if job.end.is_some() && end.step_rc == flurm_wire::Errno::ESLURMD_CREDENTIAL_REVOKED.0 {
+    if job.end.is_some() && end.step_rc == Errno::ESLURMD_CREDENTIAL_REVOKED.0 {
         // The job's end has overtaken the launch. The step has no status, and ends with the cleanup.
         return Ok(Action::Reply(crate::request::code(0)));
     }
@@ -48,15 +49,13 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &StepComplete) -> Result<Action, Refus
 }
 
 /// `scontrol update StepId=`.
-pub(crate) fn update(rpc: Rpc<'_>, change: &UpdateStep) -> Result<Action, Refused> {
+pub(crate) fn update(rpc: Rpc<'_>, change: &UpdateStep) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
-    let job = modifiable_job(caller, cluster, change.step_id.job_id, Errno::UserIdMissing)?.id;
+    let job =
+        modifiable_job(caller, cluster, change.step_id.job_id, Errno::ESLURM_USER_ID_MISSING)?.id;
     let time_limit = limit(change.time_limit).filter(|limit| *limit != Limit::Max(0));
     let Some(time_limit) = time_limit else {
-        return Err(Refused::because(
-            Errno::NotSupported.number(),
-            "only TimeLimit can be changed",
-        ));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, "only TimeLimit can be changed"));
     };
     let step = number(change.step_id.step_id);
     let command = Operation::UpdateStep { job, step, time_limit }.at(now);
@@ -67,11 +66,11 @@ pub(crate) fn layout(
     visibility: Visibility<'_>,
     step: StepId,
     view: &ViewContext<'_>,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     let job = visible_job(visibility, view.cluster, step.job_id)?;
     let mut steps = view.cluster.steps_of(job.id).into_iter().flat_map(|all| all.running.values());
     let found = steps.find(|found| step.means(found.number));
-    let found = found.ok_or_else(|| Refused::from(Errno::InvalidJobId))?;
+    let found = found.ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_JOB_ID))?;
     let layout = Some(view.layout(found));
     Ok(Action::Reply(Message::ResponseStepLayout(StepLayoutAnswer { layout })))
 }
@@ -82,18 +81,18 @@ pub(crate) fn signal(
     rpc: Rpc<'_>,
     job: &Job,
     kill: &JobStepKill,
-) -> Result<Option<Vec<Command>>, Refused> {
+) -> Result<Option<Vec<Command>>, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let step = kill.step_id.step_id;
     if step == BATCH_STEP || step == NO_VAL {
         return Ok(None);
     }
     if step == EXTERN_STEP {
-        return Err(Errno::InvalidJobId.into());
+        return Err(Errno::ESLURM_INVALID_JOB_ID.into());
     }
     if kill.signal > SIGNAL_MAX && !SLURM_SIGNALS.contains(&kill.signal) {
         let text = format!("signal {} does not exist", kill.signal);
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     let (signal, flags) = (kill.signal, kill.flags);
     let running = cluster.steps_of(job.id).into_iter().flat_map(|steps| steps.running.keys());
@@ -111,7 +110,7 @@ pub(crate) fn listing(
     wanted: StepId,
     view: &ViewContext<'_>,
     visibility: Visibility<'_>,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     let steps = listed(wanted, view, visibility)?.collect();
     let last_update = UnixTime(view.now.secs());
     let listed = StepInfoMsg { last_update, steps, ..Default::default() };
@@ -124,14 +123,14 @@ pub(crate) fn listed<'a>(
     wanted: StepId,
     view: &'a ViewContext<'_>,
     visibility: Visibility<'a>,
-) -> Result<Records<'a, StepInfo>, Refused> {
+) -> Result<Records<'a, StepInfo>, Refusal> {
     let cluster = view.cluster;
     let jobs: Records<'a, &Job> = match job_of_steps(wanted.job_id) {
         None => Box::new(cluster.jobs_with_steps().filter(move |job| visibility.job(job))),
         Some(id) => {
             let job = cluster.job(id).filter(|job| visibility.job(job));
             if job.is_none() && cluster.jobs_count() > 0 {
-                return Err(Errno::InvalidJobId.into());
+                return Err(Errno::ESLURM_INVALID_JOB_ID.into());
             }
             match job.and_then(|job| job.array.as_ref()).filter(|array| array.job == id) {
                 Some(_) => Box::new(cluster.jobs_with_steps().filter(move |task| {

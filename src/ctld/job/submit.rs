@@ -14,27 +14,20 @@ use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::request::{self};
 use flurm_model::{
     ArrayRequest, Batch, Errno, JobSpec, JobTemplate, Limit, Mail, Memory, NodeName, OpenMode,
-    PartitionName, Requests, Sharing, Size, Streams, TaskSet, Warning,
+    PartitionName, Refusal, Requests, Sharing, Size, Streams, TaskSet, Warning,
 };
 use flurm_wire::records::JobDesc;
-use flurm_wire::{Errno as WireErrno, INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
+use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, NO_VAL64, Text, UnixTime};
 
 use crate::access::identity::{Identity, Level};
 use crate::options::{refuse_unsupported, stored};
-use crate::refused::Refused;
 use crate::view::context::clipped;
 
 const KILL_INV_DEP: u64 = 1 << 0;
 const NO_KILL_INV_DEP: u64 = 1 << 1;
 const EXTERNAL_JOB: u64 = 1 << 24;
-/// ESLURM_JOB_SCRIPT_MISSING.
-const JOB_SCRIPT_MISSING: u32 = 2009;
-/// ESLURM_USER_ID_MISSING.
-const USER_ID_MISSING: u32 = 2010;
 /// SLURM_AUTH_NOBODY: what clients of 23.11 and later send instead of their own user and group id.
 const AUTH_NOBODY: u32 = 99;
-/// ESLURM_ENVIRONMENT_MISSING.
-const ENVIRONMENT_MISSING: u32 = 2127;
 
 /// The caller and the site settings that a submission is validated against.
 pub struct Submitter<'a> {
@@ -55,25 +48,25 @@ pub struct Submitter<'a> {
 }
 
 /// Translates a request for an allocation: a job without a script.
-pub fn allocation_job(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<JobSpec, Refused> {
+pub fn allocation_job(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<JobSpec, Refusal> {
     refuse_unsupported(desc)?;
     job(desc, submitter, None)
 }
 
 /// Translates a batch submission.
-pub fn batch_job(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<JobSpec, Refused> {
+pub fn batch_job(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<JobSpec, Refusal> {
     refuse_unsupported(desc)?;
     owner(desc, submitter)?;
     let script = text(&desc.script);
     if desc.bitflags & EXTERNAL_JOB != 0 {
         return match script {
             None => job(desc, submitter, None),
-            Some(_) => Err(Refused::plain(WireErrno::ESLURM_INVALID_EXTERNAL_JOB.0)),
+            Some(_) => Err(Refusal::from(Errno::ESLURM_INVALID_EXTERNAL_JOB)),
         };
     }
-    let script = script.ok_or_else(|| Refused::plain(JOB_SCRIPT_MISSING))?;
+    let script = script.ok_or_else(|| Refusal::from(Errno::ESLURM_JOB_SCRIPT_MISSING))?;
     if desc.environment.is_empty() {
-        return Err(Refused::plain(ENVIRONMENT_MISSING));
+        return Err(Refusal::from(Errno::ESLURM_ENVIRONMENT_MISSING));
     }
     // A job that submits others must not pass its key on to them.
     let mut environment = strings(&desc.environment);
@@ -91,7 +84,7 @@ fn job(
     desc: &JobDesc,
     submitter: &Submitter<'_>,
     batch: Option<Arc<Batch>>,
-) -> Result<JobSpec, Refused> {
+) -> Result<JobSpec, Refusal> {
     let (uid, gid) = owner(desc, submitter)?;
     let (nodes_required, nodes_excluded) = named_nodes(desc)?;
     let mut requests = if batch.is_some() { stored::read(desc) } else { allocation_requests(desc) };
@@ -151,7 +144,7 @@ fn job(
         mail: Mail { types: count(desc.mail_type).unwrap_or(0), user: text(&desc.mail_user) }
             .into(),
         requests: requests.into(),
-        submit_line: text(&desc.submit_line),
+        submit_line: desc.submit_line.as_deref().map(Box::from),
         alloc_sid: number(desc.alloc_sid).unwrap_or(0),
         template: template.into(),
     };
@@ -179,20 +172,20 @@ fn bound_nodes_by_tasks(desc: &JobDesc, submitter: &Submitter<'_>, size: &mut Si
 }
 
 /// Checks the job's GRES against `GresTypes`.
-fn with_known_gres(spec: JobSpec, types: &[String]) -> Result<JobSpec, Refused> {
+fn with_known_gres(spec: JobSpec, types: &[String]) -> Result<JobSpec, Refusal> {
     let mut names = request::gres_requests(&spec).into_iter().map(|request| request.name);
     let Some(name) = names.find(|name| !types.contains(name)) else { return Ok(spec) };
-    Err(Refused::because(Errno::InvalidGres.number(), format!("{name} is not among GresTypes")))
+    Err(Refusal::new(Errno::ESLURM_INVALID_GRES, format!("{name} is not among GresTypes")))
 }
 
 /// The required and the excluded nodes.
-fn named_nodes(desc: &JobDesc) -> Result<(Vec<NodeName>, Vec<NodeName>), Refused> {
+fn named_nodes(desc: &JobDesc) -> Result<(Vec<NodeName>, Vec<NodeName>), Refusal> {
     let required = nodes(&desc.req_nodes, "--nodelist")?;
     let excluded = nodes(&desc.exc_nodes, "--exclude")?;
     let set: BTreeSet<&NodeName> = excluded.iter().collect();
     if let Some(name) = required.iter().find(|name| set.contains(name)) {
         let text = format!("{name} is both required and excluded");
-        return Err(Refused::because(Errno::InvalidNodeName.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, text));
     }
     Ok((required, excluded))
 }
@@ -203,7 +196,7 @@ fn task_hosts<'d>(
     desc: &'d JobDesc,
     submitter: &Submitter<'_>,
     distinct: &[NodeName],
-) -> Result<Option<&'d str>, Refused> {
+) -> Result<Option<&'d str>, Refusal> {
     let list = desc
         .req_nodes
         .as_deref()
@@ -211,15 +204,15 @@ fn task_hosts<'d>(
     let Some(hosts) = list.and_then(|list| Hostlist::parse(list).ok()) else { return Ok(None) };
     let other_nodes = number(desc.min_nodes).is_some_and(|nodes| nodes as usize != distinct.len());
     let errno = match number(desc.num_tasks) {
-        Some(_) if other_nodes => Errno::InvalidNodeCount,
+        Some(_) if other_nodes => Errno::ESLURM_INVALID_NODE_COUNT,
         Some(tasks) if tasks as usize == hosts.iter().count() => return Ok(list),
-        _ => Errno::BadTaskCount,
+        _ => Errno::ESLURM_BAD_TASK_COUNT,
     };
     if submitter.client_release < flurm_wire::Release::V25_11.version() {
         return Ok(None);
     }
     let text = "--distribution=arbitrary: the task and node counts must match the node list";
-    Err(Refused::because(errno.number(), text))
+    Err(Refusal::new(errno, text))
 }
 
 /// Since 23.02, a `--nodelist` with more nodes than the job needs names candidates.
@@ -230,10 +223,10 @@ fn names_candidates(desc: &JobDesc, submitter: &Submitter<'_>, named: &[NodeName
 }
 
 /// `--reboot`.
-fn reboots(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<bool, Refused> {
+fn reboots(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<bool, Refusal> {
     if desc.reboot == 1 && submitter.level < Level::Administrator {
         let text = "rebooting of nodes is only allowed for admins";
-        return Err(Refused::because(Errno::AccessDenied.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_ACCESS_DENIED, text));
     }
     Ok(desc.reboot == 1)
 }
@@ -248,9 +241,9 @@ fn kills_on_invalid_dependency(desc: &JobDesc) -> Option<bool> {
 }
 
 /// Parses `--array`: the task IDs and an optional `%` throttle.
-fn array(desc: &JobDesc, size_max: u32) -> Result<Option<ArrayRequest>, Refused> {
+fn array(desc: &JobDesc, size_max: u32) -> Result<Option<ArrayRequest>, Refusal> {
     let Some(text) = text(&desc.array_inx) else { return Ok(None) };
-    let refuse = |why: String| Refused::because(Errno::InvalidArray.number(), why);
+    let refuse = |why: String| Refusal::new(Errno::ESLURM_INVALID_ARRAY, why);
     if size_max == 0 {
         return Err(refuse("MaxArraySize is 0".into()));
     }
@@ -293,33 +286,33 @@ pub fn owner_uid(desc: &JobDesc, sender: u32) -> u32 {
 
 /// Returns the job's uid and gid. Both must match the credential, unless root or SlurmUser submits
 /// (`_valid_id`).
-fn owner(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<(u32, u32), Refused> {
+fn owner(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<(u32, u32), Refusal> {
     let me = submitter.identity;
     let uid = named_id(desc.user_id).unwrap_or(me.uid);
     let gid = named_id(desc.group_id).unwrap_or(me.gid);
     if uid != me.uid && submitter.level < Level::SlurmUser {
-        return Err(Refused::plain(USER_ID_MISSING));
+        return Err(Refusal::from(Errno::ESLURM_USER_ID_MISSING));
     }
     if gid != me.gid && submitter.level < Level::SlurmUser {
-        return Err(Refused::plain(WireErrno::ESLURM_GROUP_ID_MISSING.0));
+        return Err(Refusal::from(Errno::ESLURM_GROUP_ID_MISSING));
     }
     if submitter.user_name.is_none() {
         let text = format!("uid {uid} is not known to the controllers");
-        return Err(Refused::because(USER_ID_MISSING, text));
+        return Err(Refusal::new(Errno::ESLURM_USER_ID_MISSING, text));
     }
     Ok((uid, gid))
 }
 
-fn size(desc: &JobDesc, required: &[NodeName]) -> Result<Size, Refused> {
+fn size(desc: &JobDesc, required: &[NodeName]) -> Result<Size, Refusal> {
     let named = u32::try_from(required.len()).unwrap_or(u32::MAX);
     let nodes_min = number(desc.min_nodes).unwrap_or(named).max(1);
     let nodes_max = number(desc.max_nodes).filter(|max| *max > 0);
     if nodes_max.is_some_and(|max| max < nodes_min) {
-        return Err(Errno::InvalidNodeCount.into());
+        return Err(Errno::ESLURM_INVALID_NODE_COUNT.into());
     }
     let tasks = number(desc.num_tasks);
     if tasks == Some(0) {
-        return Err(Errno::BadTaskCount.into());
+        return Err(Errno::ESLURM_BAD_TASK_COUNT.into());
     }
     // Slurm's commands always send a CPU count; slurmrestd need not.
     let cpus_min = number(desc.min_cpus).unwrap_or_else(|| match desc.overcommit {
@@ -393,11 +386,11 @@ fn priority(desc: &JobDesc, submitter: &Submitter<'_>) -> Option<u32> {
     number(desc.priority).filter(|value| *value == 0 || *value != INFINITE && is_operator)
 }
 
-fn nice(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<i32, Refused> {
+fn nice(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<i32, Refusal> {
     let Some(value) = number(desc.nice) else { return Ok(0) };
     let nice = i32::try_from(i64::from(value) - i64::from(NICE_OFFSET)).unwrap_or(0);
     if nice < 0 && submitter.level < Level::Operator {
-        return Err(Refused::plain(WireErrno::ESLURM_INVALID_NICE.0));
+        return Err(Refusal::from(Errno::ESLURM_INVALID_NICE));
     }
     Ok(nice)
 }
@@ -406,19 +399,19 @@ fn nice(desc: &JobDesc, submitter: &Submitter<'_>) -> Result<i32, Refused> {
 pub(crate) fn nodes(
     value: &Option<impl Deref<Target = str>>,
     option: &str,
-) -> Result<Vec<NodeName>, Refused> {
+) -> Result<Vec<NodeName>, Refusal> {
     let Some(list) = value.as_deref().filter(|list| !list.is_empty()) else {
         return Ok(Vec::new());
     };
     let hosts = Hostlist::parse(list).map_err(|error| {
-        Refused::because(Errno::InvalidNodeName.number(), format!("{option}={list}: {error}"))
+        Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, format!("{option}={list}: {error}"))
     })?;
     let mut seen = BTreeSet::new();
     Ok(hosts.iter().map(NodeName::from).filter(|name| seen.insert(name.clone())).collect())
 }
 
 /// `--exclusive` and `--oversubscribe` in Slurm's encoding (slurm.h, `JOB_SHARED_*`).
-pub(crate) fn sharing(value: u16) -> Result<Option<Sharing>, Refused> {
+pub(crate) fn sharing(value: u16) -> Result<Option<Sharing>, Refusal> {
     match value {
         NO_VAL16 => Ok(None),
         0 => Ok(Some(Sharing::Exclusive)),
@@ -428,7 +421,7 @@ pub(crate) fn sharing(value: u16) -> Result<Option<Sharing>, Refused> {
         4 => Ok(Some(Sharing::Topology)),
         other => {
             let text = format!("unknown node sharing mode {other}");
-            Err(Refused::because(Errno::NotSupported.number(), text))
+            Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text))
         }
     }
 }

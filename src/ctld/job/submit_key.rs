@@ -1,12 +1,11 @@
 //! Reads `SLURM_SUBMIT_KEY` from a submission, and takes the digests by which a repetition is recognized.
 
-use flurm_model::{Errno, SubmitKey};
+use flurm_model::{Errno, Refusal, SubmitKey};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Message, Release, Text, UnixTime};
 use sha2::{Digest, Sha256};
 
 use crate::job::submit::{owner_uid, time};
-use crate::refused::Refused;
 
 /// Prefixes of the variables that describe a login session, or the job in which a workflow tool runs. A
 /// repetition may come from another one.
@@ -50,7 +49,7 @@ pub(crate) fn key_in(entry: &str) -> Option<&str> {
 ///
 /// # Errors
 /// The key is empty.
-pub fn submit_key(sender: u32, message: &Message) -> Result<Option<SubmitKey>, Refused> {
+pub fn submit_key(sender: u32, message: &Message) -> Result<Option<SubmitKey>, Refusal> {
     let components = match message {
         Message::RequestSubmitBatchJob(desc) => std::slice::from_ref(&**desc),
         Message::RequestSubmitBatchHetJob(list) => &list.components[..],
@@ -62,7 +61,7 @@ pub fn submit_key(sender: u32, message: &Message) -> Result<Option<SubmitKey>, R
     };
     if key.is_empty() {
         let text = format!("{} is empty; give it a value, or unset it", SubmitKey::VARIABLE);
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     let is_of_job = |entry: &&Text| !SESSION_VARIABLES.iter().any(|it| entry.starts_with(it));
     let mut variables: Vec<&str> = environment.iter().filter(is_of_job).map(|it| &**it).collect();
@@ -102,7 +101,7 @@ mod tests {
 
     type Change = fn(&mut JobDesc);
 
-    fn key_after(change: Change) -> Result<Option<SubmitKey>, Refused> {
+    fn key_after(change: Change) -> Result<Option<SubmitKey>, Refusal> {
         let environment = ["A=1", "SLURM_SUBMIT_KEY=k", "B=2"].map(Text::from).to_vec();
         let (script, submit_line) = (Some("true".into()), Some("sbatch --begin=now+60".into()));
         let mut desc = JobDesc { environment, script, submit_line, ..JobDesc::default() };

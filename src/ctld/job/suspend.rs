@@ -4,14 +4,13 @@
 //! so it travels in the step ID's het component field, which batch jobs do not use.
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{Errno, TaskAct};
+use flurm_model::{Errno, Refusal, TaskAct};
 use flurm_wire::messages::{Suspend, SuspendProcesses};
 use flurm_wire::{JobRef, NO_VAL16, Release, StepId};
 
 use crate::access::job::coordinates_all;
 use crate::action::Action;
 use crate::job::target::Target;
-use crate::refused::Refused;
 use crate::request::Rpc;
 
 /// Operation code to suspend (slurm.h, `suspend_opts`).
@@ -20,7 +19,7 @@ const SUSPEND_JOB: u16 = 0;
 const RESUME_JOB: u16 = 1;
 
 /// Handles a suspend or resume request, which is not for the job's owner (scontrol(1)).
-pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Action, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Action, Refusal> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let named = msg.job_id_str.as_deref().filter(|text| !text.is_empty());
@@ -31,24 +30,21 @@ pub(crate) fn answer(rpc: Rpc<'_>, msg: &Suspend) -> Result<Action, Refused> {
     let (found, job) =
         target.find(cluster).map_err(|refused| for_release(refused, request.release))?;
     if !caller.is_operator(settings) && !coordinates_all(caller, cluster, &found, job) {
-        return Err(Errno::AccessDenied.into());
+        return Err(Errno::ESLURM_ACCESS_DENIED.into());
     }
     let resume = match msg.op {
         SUSPEND_JOB => false,
         RESUME_JOB => true,
-        _ => return Err(Errno::NotSupported.into()),
+        _ => return Err(Errno::ESLURM_NOT_SUPPORTED.into()),
     };
     let (command, kind) = found.command(now, caller.actor(settings), TaskAct::Suspend { resume });
     Ok(Action::Propose(Box::new(command), kind))
 }
 
 /// slurmctld 26.05 does not answer for an unknown job. Its clients get the same error, and the cause.
-fn for_release(refused: Refused, release: u16) -> Refused {
-    match refused.errno == Errno::InvalidJobId.number() && release >= Release::V26_05.version() {
-        true => Refused::because(
-            flurm_wire::Errno::SLURM_UNEXPECTED_MSG_ERROR.0,
-            "Invalid job id specified",
-        ),
+fn for_release(refused: Refusal, release: u16) -> Refusal {
+    match refused.errno == Errno::ESLURM_INVALID_JOB_ID && release >= Release::V26_05.version() {
+        true => Refusal::new(Errno::SLURM_UNEXPECTED_MSG_ERROR, "Invalid job id specified"),
         false => refused,
     }
 }

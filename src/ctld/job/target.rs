@@ -5,13 +5,12 @@
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    Actor, Cluster, Command, Errno, Job, Operation, Reply, TaskAct, TaskOutcome, TaskSet,
+    Actor, Cluster, Command, Errno, Job, Operation, Refusal, Reply, TaskAct, TaskOutcome, TaskSet,
 };
 use flurm_wire::messages::{JobArrayError, JobArrayErrors, ReturnCode};
 use flurm_wire::token::sluid_of;
-use flurm_wire::{Errno as WireErrno, Message, StepId};
+use flurm_wire::{Message, StepId};
 
-use crate::refused::Refused;
 use crate::request::ReplyKind;
 
 /// A parsed job ID expression.
@@ -56,9 +55,9 @@ impl Target {
     }
 
     /// Parses an expression. Task IDs must be below `size_max`.
-    pub fn parse(text: &str, size_max: u32) -> Result<Self, Refused> {
+    pub fn parse(text: &str, size_max: u32) -> Result<Self, Refusal> {
         let text = text.trim();
-        let invalid = || Refused::from(Errno::InvalidJobId);
+        let invalid = || Refusal::from(Errno::ESLURM_INVALID_JOB_ID);
         let number = |text: &str| text.parse::<u32>().ok();
         if let Some(sluid) = sluid_of(text) {
             return Ok(Self::of(StepId::job(0).with_sluid(sluid)));
@@ -73,7 +72,7 @@ impl Target {
             Some((job, "*")) => (job, None),
             Some((job, tasks)) => {
                 let tasks = TaskSet::parse(without_throttle(tasks), size_max)
-                    .map_err(|why| Refused::because(Errno::InvalidJobId.number(), why))?;
+                    .map_err(|why| Refusal::new(Errno::ESLURM_INVALID_JOB_ID, why))?;
                 (job, Some(tasks))
             }
         };
@@ -83,8 +82,8 @@ impl Target {
 
     /// Resolves the target. Also returns one of its jobs, for permission checks: all tasks of an
     /// array have the same owner.
-    pub fn find<'a>(&self, cluster: &'a Cluster) -> Result<(Found, &'a Job), Refused> {
-        let invalid = || Refused::from(Errno::InvalidJobId);
+    pub fn find<'a>(&self, cluster: &'a Cluster) -> Result<(Found, &'a Job), Refusal> {
+        let invalid = || Refusal::from(Errno::ESLURM_INVALID_JOB_ID);
         if let Some(attempt) = self.attempt {
             let job = cluster.job_of_attempt(attempt).ok_or_else(invalid)?;
             let leads = job.het.is_some() && !job.is_led();
@@ -183,12 +182,9 @@ impl Found {
 pub(crate) fn tasks_reply(kind: &ReplyKind, reply: &Reply) -> Option<Message> {
     let Reply::Tasks { array, outcomes } = reply else { return None };
     let number = |outcome: &TaskOutcome| {
-        outcome
-            .refusal
-            .as_ref()
-            .map_or(WireErrno::SLURM_SUCCESS.0, |refusal| refusal.errno.number())
+        outcome.refusal.as_ref().map_or(Errno::SLURM_SUCCESS.0, |refusal| refusal.errno.0)
     };
-    let done = WireErrno::ESLURM_ALREADY_DONE.0;
+    let done = Errno::ESLURM_ALREADY_DONE.0;
     let numbers = outcomes.iter().map(number);
     let return_code = match kind {
         ReplyKind::ArrayKilled if numbers.clone().all(|number| number == done) => done,
@@ -197,10 +193,7 @@ pub(crate) fn tasks_reply(kind: &ReplyKind, reply: &Reply) -> Option<Message> {
         _ => {
             let warning = if let ReplyKind::Warning(errno) = kind { *errno } else { 0 };
             let result = |outcome: &TaskOutcome| {
-                (
-                    outcome.tasks.clone(),
-                    outcome.refusal.clone().map_or(Refused::plain(warning), Refused::from),
-                )
+                (outcome.tasks.clone(), outcome.refusal.clone().unwrap_or(Errno(warning).into()))
             };
             return Some(array_errors(*array, outcomes.iter().map(result).collect()));
         }
@@ -209,8 +202,8 @@ pub(crate) fn tasks_reply(kind: &ReplyKind, reply: &Reply) -> Option<Message> {
 }
 
 /// Builds the reply that groups an array's tasks by error.
-pub(super) fn array_errors(array: JobId, results: Vec<(TaskSet, Refused)>) -> Message {
-    let mut groups: Vec<(Refused, Vec<u32>)> = Vec::new();
+pub(super) fn array_errors(array: JobId, results: Vec<(TaskSet, Refusal)>) -> Message {
+    let mut groups: Vec<(Refusal, Vec<u32>)> = Vec::new();
     for (tasks, result) in results.into_iter().filter(|(tasks, _)| !tasks.is_empty()) {
         match groups.iter_mut().find(|(known, _)| known.errno == result.errno) {
             Some((_, list)) => list.extend(tasks.iter()),
@@ -219,16 +212,16 @@ pub(super) fn array_errors(array: JobId, results: Vec<(TaskSet, Refused)>) -> Me
     }
     groups.iter_mut().for_each(|(_, tasks)| tasks.sort_unstable());
     groups.sort_by_key(|(_, tasks)| tasks.first().copied());
-    let entry = |(Refused { errno, text }, tasks): (Refused, Vec<u32>)| {
+    let entry = |(Refusal { errno, text }, tasks): (Refusal, Vec<u32>)| {
         let range = |run: &[u32]| match run {
             [first, .., last] => format!("{first}-{last}"),
             _ => run[0].to_string(),
         };
         let ranges: Vec<String> = tasks.chunk_by(|one, next| one + 1 == *next).map(range).collect();
         // scontrol appends the text to the line that scripts match, so only this error has one.
-        let err_msg = (errno == Errno::NotSupported.number() && !text.is_empty()).then_some(text);
+        let err_msg = (errno == Errno::ESLURM_NOT_SUPPORTED && !text.is_empty()).then_some(text);
         JobArrayError {
-            error_code: errno,
+            error_code: errno.0,
             job_array_id: Some(format!("{array}_[{}]", ranges.join(","))),
             err_msg,
         }
@@ -267,7 +260,7 @@ mod tests {
             tasks: TaskSet::parse(text, 99).unwrap(),
             refusal: refusal.map(Into::into),
         };
-        let gone = Some(Errno::InvalidJobId);
+        let gone = Some(Errno::ESLURM_INVALID_JOB_ID);
         let outcomes = [outcome("4-5", None), outcome("9", gone), outcome("1", None)];
         let reply = Reply::Tasks { array: JobId(7), outcomes: outcomes.into() };
         let Some(Message::ResponseJobArrayErrors(JobArrayErrors { outcomes: groups })) =

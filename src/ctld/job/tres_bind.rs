@@ -1,20 +1,18 @@
 //! Syntax check of `--tres-bind`, which clients of 26.05 leave to the controller (sbatch(1)).
 
-use flurm_model::is_shared_gres;
 use flurm_model::shape::task::{DeviceBind, DeviceRule};
+use flurm_model::{Refusal, is_shared_gres};
 use flurm_wire::{Errno, Release};
 
-use crate::refused::Refused;
-
 /// Refuses a malformed binding. Earlier releases accept more forms, such as hexadecimal maps.
-pub(crate) fn check(bindings: Option<&str>, client_release: u16) -> Result<(), Refused> {
+pub(crate) fn check(bindings: Option<&str>, client_release: u16) -> Result<(), Refusal> {
     let bindings = bindings.filter(|_| client_release >= Release::V26_05.version());
     let mut each = bindings.unwrap_or_default().split('+').filter(|one| !one.is_empty());
     match each.find(|one| !is_valid(one)) {
         None => Ok(()),
         Some(one) => {
             let text = format!("--tres-bind: {one} is not a valid binding");
-            Err(Refused::because(Errno::ESLURM_INVALID_TRES.0, text))
+            Err(Refusal::new(Errno::ESLURM_INVALID_TRES, text))
         }
     }
 }

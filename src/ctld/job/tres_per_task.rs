@@ -1,11 +1,9 @@
 //! Syntax check of the CPUs and licenses in `--tres-per-task`, which clients leave to the controller.
 
-use flurm_model::Errno;
-
-use crate::refused::Refused;
+use flurm_model::{Errno, Refusal};
 
 /// Refuses an entry such as `cpu:3cpu:3`. Only a GRES has a type (`slurm_get_next_tres`).
-pub(crate) fn check(list: Option<&str>) -> Result<(), Refused> {
+pub(crate) fn check(list: Option<&str>) -> Result<(), Refusal> {
     let is_malformed = |entry: &&str| {
         entry.split_once([':', '=']).is_some_and(|(name, count)| {
             (name == "cpu" || name.starts_with("license/"))
@@ -13,8 +11,8 @@ pub(crate) fn check(list: Option<&str>) -> Result<(), Refused> {
         })
     };
     let Some(entry) = list.unwrap_or_default().split(',').find(is_malformed) else { return Ok(()) };
-    Err(Refused::because(
-        Errno::InvalidTres.number(),
+    Err(Refusal::new(
+        Errno::ESLURM_INVALID_TRES,
         format!("--tres-per-task: {entry} has no valid count"),
     ))
 }

@@ -3,7 +3,7 @@
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_model::{
     Cluster, Errno, Job, JobBase, JobChanges, NodeName, Operation, PartitionName, PriorityChange,
-    TaskAct, TresChanges,
+    Refusal, TaskAct, TresChanges,
 };
 use flurm_wire::messages::kill_flags;
 use flurm_wire::records::JobDesc;
@@ -18,7 +18,6 @@ use crate::job::submit::{
 use crate::job::target::{Found, Target};
 use crate::job::task_errors::{self, update_error};
 use crate::job::{constraint, update_admission};
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 
 /// `ResetAccrueTime` among the `bitflags` (slurm.h).
@@ -27,7 +26,7 @@ const RESET_ACCRUE_TIME: u64 = 1 << 21;
 const ALLOC_SID_USER_HOLD: u32 = 2;
 
 /// Handles a job update.
-pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refusal> {
     let rpc = Rpc { caller: acting_user(desc, rpc.caller), ..rpc };
     let Rpc { caller, cluster, now, .. } = rpc;
     let (found, job) = updatable_target(caller, desc, cluster)?;
@@ -41,7 +40,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
     let (found, job) = own.map_or((found, job), |own| (Found::Job(own.id), own));
     propose(rpc, desc, found.clone(), job).or_else(|mut refused| {
         let reprioritized = reprioritized(&found, cluster).filter(|_| {
-            refused.errno != Errno::UserIdMissing.number()
+            refused.errno != Errno::ESLURM_USER_ID_MISSING
                 && desc.array_inx.is_none()
                 && desc.burst_buffer.is_none()
         });
@@ -51,7 +50,7 @@ pub(crate) fn answer(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
         if reprioritized.is_some() || splits_despite(&refused, &found, cluster) {
             let nothing = TaskAct::Update(Box::default());
             let (command, _) = found.command(now, caller.actor(cluster.settings()), nothing);
-            return Ok(Action::Propose(Box::new(command), ReplyKind::Warning(refused.errno)));
+            return Ok(Action::Propose(Box::new(command), ReplyKind::Warning(refused.errno.0)));
         }
         let error = |job: &Job| update_error(rpc, desc, job, &refused);
         Ok(Action::Reply(task_errors::reply(&found, job, cluster, error)))
@@ -68,10 +67,10 @@ fn reprioritized<'a>(found: &Found, cluster: &'a Cluster) -> Option<&'a Job> {
 
 /// Returns whether the named tasks get their own records although the update is invalid, as they do
 /// when `apply` refuses it.
-fn splits_despite(refused: &Refused, found: &Found, cluster: &Cluster) -> bool {
+fn splits_despite(refused: &Refusal, found: &Found, cluster: &Cluster) -> bool {
     let is_part =
         matches!(found.records(cluster)[..], [(job, named)] if named < job.tasks_waiting());
-    is_part && refused.errno != Errno::NotSupported.number()
+    is_part && refused.errno != Errno::ESLURM_NOT_SUPPORTED
 }
 
 /// Resolves the jobs of an update if `caller` may modify them.
@@ -79,20 +78,24 @@ pub(crate) fn updatable_target<'a>(
     caller: Identity,
     desc: &JobDesc,
     cluster: &'a Cluster,
-) -> Result<(Found, &'a Job), Refused> {
+) -> Result<(Found, &'a Job), Refusal> {
     let target = target_of(desc, cluster)?;
     if desc.array_inx.is_some()
         && !matches!(target.find(cluster)?.0, Found::Tasks(_, None) | Found::Het(_))
     {
         let text = "Update of ArrayTaskThrottle is only allowed on ArrayJobId";
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     modifiable_target(caller, cluster, &target).map_err(|refused| {
-        if refused == Errno::AccessDenied.into() { Errno::UserIdMissing.into() } else { refused }
+        if refused == Errno::ESLURM_ACCESS_DENIED.into() {
+            Errno::ESLURM_USER_ID_MISSING.into()
+        } else {
+            refused
+        }
     })
 }
 
-fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Action, Refused> {
+fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Action, Refusal> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     let clears = desc.burst_buffer.as_deref().is_some_and(str::is_empty);
@@ -103,7 +106,7 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Acti
         return Ok(Action::Propose(Box::new(command), ReplyKind::Code));
     }
     if desc.clusters.is_some() && cluster.federated(job.id).is_none() {
-        return Err(Errno::JobNotFederated.into());
+        return Err(Errno::ESLURM_JOB_NOT_FEDERATED.into());
     }
     let mut changes = Box::new(changes(desc, caller.level(settings))?);
     add_node_counts(desc, &mut changes)?;
@@ -113,24 +116,25 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Acti
         changes.reset_accrual();
     }
     if let Some(names) = &mut changes.partitions {
-        if *names != job.partitions {
+        if *names != *job.partitions {
             cluster.known_partitions(names)?;
             super::choices::drop_closed(names, cluster);
             names.iter_mut().try_for_each(|name| follow_alternate(name, cluster))?;
         }
         let is_shown_sorted = job.details().has_sorted_partitions;
-        if *names != job.partitions || is_shown_sorted {
+        if *names != *job.partitions || is_shown_sorted {
             super::choices::sort_by_tier(names, cluster);
         }
     }
     check_tres_names(&changes.tres, request.release)?;
     let account = changes.account.as_deref().filter(|_| !caller.owns(job, settings));
     if account.is_some_and(|account| !settings.accounting.coordinates(caller.uid, account)) {
-        return Err(Errno::UserIdMissing.into());
+        return Err(Errno::ESLURM_USER_ID_MISSING.into());
     }
-    for (text, errno) in
-        [(&changes.features, Errno::InvalidFeature), (&changes.prefer, Errno::InvalidPrefer)]
-    {
+    for (text, errno) in [
+        (&changes.features, Errno::ESLURM_INVALID_FEATURE),
+        (&changes.prefer, Errno::ESLURM_INVALID_PREFER),
+    ] {
         constraint::check(cluster, &job.spec, text.as_deref().filter(|it| !it.is_empty()), errno)?;
     }
     super::tres_per_task::check(desc.tres_per_task.as_deref())?;
@@ -145,37 +149,37 @@ fn propose(rpc: Rpc<'_>, desc: &JobDesc, found: Found, job: &Job) -> Result<Acti
     Ok(Action::Propose(Box::new(command), warning.map_or(kind, ReplyKind::Warning)))
 }
 
-fn add_node_counts(desc: &JobDesc, changes: &mut JobChanges) -> Result<(), Refused> {
+fn add_node_counts(desc: &JobDesc, changes: &mut JobChanges) -> Result<(), Refusal> {
     if changes.node_counts().is_some() {
-        return Err(Errno::InvalidTres.into());
+        return Err(Errno::ESLURM_INVALID_TRES.into());
     }
     let Some(counts) = crate::options::values::node_counts(desc)? else { return Ok(()) };
     if changes.nodes.is_none_or(|(min, max)| max <= Some(min)) {
         let text = "a list of node counts needs their range";
-        return Err(Refused::because(Errno::InvalidNodeCount.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_COUNT, text));
     }
     changes.set_node_counts(&counts);
     Ok(())
 }
 
 /// Replaces a partition that accepts no jobs with its first `Alternate` that does.
-fn follow_alternate(name: &mut PartitionName, cluster: &Cluster) -> Result<(), Refused> {
+fn follow_alternate(name: &mut PartitionName, cluster: &Cluster) -> Result<(), Refusal> {
     let chain = std::iter::successors(cluster.partition(name), |it| {
         cluster.partition(it.conf.alternate.as_ref()?)
     });
     let open = chain.take(cluster.partitions().count()).find(|it| it.conf.state.takes());
-    *name = open.ok_or(Errno::PartitionNotAvail)?.conf.name.clone();
+    *name = open.ok_or(Errno::ESLURM_PARTITION_NOT_AVAIL)?.conf.name.clone();
     Ok(())
 }
 
 /// `Gres=` adds the type to each name; in `TresPerNode=` and the like, the user must.
-fn check_tres_names(tres: &TresChanges, release: u16) -> Result<(), Refused> {
+fn check_tres_names(tres: &TresChanges, release: u16) -> Result<(), Refusal> {
     let lists = [&tres.per_job, &tres.per_node, &tres.per_socket, &tres.per_task];
     let mut entries = lists.into_iter().flatten().flat_map(|list| list.split_terminator(','));
     let is_typed = |entry: &str| ["gres", "cpu", "license"].iter().any(|it| entry.starts_with(it));
     match release < Release::V23_02.version() || entries.all(is_typed) {
         true => Ok(()),
-        false => Err(Errno::InvalidTres.into()),
+        false => Err(Errno::ESLURM_INVALID_TRES.into()),
     }
 }
 
@@ -185,18 +189,18 @@ pub(crate) fn acting_user(desc: &JobDesc, caller: Identity) -> Identity {
 }
 
 /// Returns the jobs that an update targets.
-pub(crate) fn target_of(desc: &JobDesc, cluster: &Cluster) -> Result<Target, Refused> {
+pub(crate) fn target_of(desc: &JobDesc, cluster: &Cluster) -> Result<Target, Refusal> {
     let size_max = cluster.settings().array_size_max();
     match (&desc.job_id_str, desc.job_number()) {
         (Some(text), _) if !text.is_empty() => Target::parse(text, size_max),
         _ if desc.step_id.sluid != 0 => Ok(Target::of(desc.step_id)),
         (_, Some(number)) => Ok(Target::number(number)),
-        (_, None) => Err(Errno::InvalidJobId.into()),
+        (_, None) => Err(Errno::ESLURM_INVALID_JOB_ID.into()),
     }
 }
 
 /// Extracts the changes, and refuses those that need more than `level`.
-pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refused> {
+pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refusal> {
     refuse_unsupported(desc)?;
     let given = |value: &Option<Text>| value.as_deref().map(str::to_owned);
     Ok(JobChanges {
@@ -265,10 +269,10 @@ pub(crate) fn changes(desc: &JobDesc, level: Level) -> Result<JobChanges, Refuse
     })
 }
 
-fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
+fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refusal> {
     if desc.burst_buffer.is_some() {
         let text = "BurstBuffer is not supported by this controller";
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     Ok(())
 }
@@ -282,17 +286,17 @@ fn priority(desc: &JobDesc) -> Option<PriorityChange> {
     }
 }
 
-fn admin_comment(desc: &JobDesc, level: Level) -> Result<Option<String>, Refused> {
+fn admin_comment(desc: &JobDesc, level: Level) -> Result<Option<String>, Refusal> {
     match &desc.admin_comment {
         None => Ok(None),
         Some(text) if level >= Level::Administrator => Ok(Some(text.to_string())),
-        Some(_) => Err(Errno::AccessDenied.into()),
+        Some(_) => Err(Errno::ESLURM_ACCESS_DENIED.into()),
     }
 }
 
-fn reboot(desc: &JobDesc, level: Level) -> Result<Option<bool>, Refused> {
+fn reboot(desc: &JobDesc, level: Level) -> Result<Option<bool>, Refusal> {
     match flag(desc.reboot) {
-        Some(_) if level < Level::Administrator => Err(Errno::AccessDenied.into()),
+        Some(_) if level < Level::Administrator => Err(Errno::ESLURM_ACCESS_DENIED.into()),
         reboot => Ok(reboot),
     }
 }
@@ -303,7 +307,7 @@ fn partitions(desc: &JobDesc) -> Option<Vec<PartitionName>> {
     Some(names.map(PartitionName::from).collect())
 }
 
-fn node_list(value: &Option<Text>, key: &str) -> Result<Option<Vec<NodeName>>, Refused> {
+fn node_list(value: &Option<Text>, key: &str) -> Result<Option<Vec<NodeName>>, Refusal> {
     match value {
         None => Ok(None),
         Some(_) => nodes(value, key).map(Some),
@@ -311,10 +315,10 @@ fn node_list(value: &Option<Text>, key: &str) -> Result<Option<Vec<NodeName>>, R
 }
 
 /// `ArrayTaskThrottle`.
-fn throttle(desc: &JobDesc) -> Result<Option<u32>, Refused> {
+fn throttle(desc: &JobDesc) -> Result<Option<u32>, Refusal> {
     let Some(text) = desc.array_inx.as_deref() else { return Ok(None) };
     let number = text.trim_start_matches('%').parse().ok();
-    number.map(Some).ok_or_else(|| Errno::BadTaskCount.into())
+    number.map(Some).ok_or_else(|| Errno::ESLURM_BAD_TASK_COUNT.into())
 }
 
 fn range(min: u32, max: u32) -> Option<(u32, Option<u32>)> {

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use flurm_base::JobId;
 use flurm_model::{
-    Errno, Job, JobBase, JobChanges, McsLabels, PriorityCalculator, PriorityChange, Reason, enforce,
+    Errno, Job, JobBase, JobChanges, McsLabels, PriorityCalculator, PriorityChange, Reason,
+    Refusal, enforce,
 };
 use flurm_wire::Message;
 
@@ -16,7 +17,6 @@ use crate::access::{self, AccessSubject};
 use crate::job::admission::check_frequency;
 use crate::job::target::Found;
 use crate::job::{constraint, update};
-use crate::refused::Refused;
 use crate::request::Rpc;
 
 /// Returns whether a request may change a job's association, QOS or resources.
@@ -34,7 +34,7 @@ pub(crate) fn validate(
     rpc: Rpc<'_>,
     found: &Found,
     changes: &mut JobChanges,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let cluster = rpc.cluster;
     let selected = found.records(cluster);
     let shrinks = |job: &Job| {
@@ -45,7 +45,7 @@ pub(crate) fn validate(
     };
     if rpc.request.restrictions.forbids_shrinking && selected.iter().any(|(job, _)| shrinks(job)) {
         let text = "SchedulerParameters=disable_job_shrink forbids shrinking a job";
-        return Err(Refused::because(flurm_wire::Errno::ESLURM_NOT_SUPPORTED.0, text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     if !changes.needs_admission() {
         return Ok(());
@@ -72,7 +72,7 @@ pub(crate) fn warning(rpc: Rpc<'_>, found: &Found, changes: &JobChanges) -> Opti
         && !rpc.caller.actor(cluster.settings()).privileged
         && priority != PriorityCalculator::new(cluster, now).priority(job)
     {
-        return Some(flurm_wire::Errno::ESLURM_PRIO_RESET_FAIL.0);
+        return Some(Errno::ESLURM_PRIO_RESET_FAIL.0);
     }
     let mut spec = cluster.updated_request(job, changes).ok()?;
     let names_total = changes.cpus.is_some() || changes.tasks.is_some() || changes.nodes.is_some();
@@ -92,20 +92,20 @@ pub(crate) fn warning(rpc: Rpc<'_>, found: &Found, changes: &JobChanges) -> Opti
     let partition =
         changes.partitions.iter().flatten().max_by_key(tier).unwrap_or(job.last_tried().0).clone();
     let time_limit = changes.time_limit.unwrap_or(job.time_limit);
-    let partitions = spec.partitions.clone();
+    let partitions = spec.partitions.as_slice().into();
     let updated = Job { spec: spec.into(), partition, partitions, time_limit, ..job.clone() };
     let is_unavailable = matches!(
         cluster.partition_reason(&updated)?,
         Reason::PartitionConfig | Reason::PartitionInactive | Reason::MaxMemPerLimit
     );
-    is_unavailable.then_some(Errno::RequestedPartConfigUnavailable.number())
+    is_unavailable.then_some(Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE.0)
 }
 
 fn validate_association(
     rpc: Rpc<'_>,
     selected: &[(&Job, u32)],
     changes: &mut JobChanges,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let Rpc { request, caller, cluster, .. } = rpc;
     let by = caller.actor(cluster.settings());
     // Records that are not pending count no tasks, but may be requeued before the commit.
@@ -118,7 +118,7 @@ fn validate_association(
     }
     let is_enforced = cluster.settings().accounting.enforce & enforce::ASSOCIATIONS != 0;
     if is_enforced && changes.account.as_deref() == Some("") && moved.values().any(|it| *it > 0) {
-        return Err(Errno::InvalidAccount.into());
+        return Err(Errno::ESLURM_INVALID_ACCOUNT.into());
     }
     let specs = cluster.validate_association_update(by, &moved, changes)?;
     for spec in specs.iter().filter(|_| !by.privileged || changes.partitions.is_some()) {
@@ -133,7 +133,7 @@ fn validate_association(
         access::check(cluster, spec, &submitter)?;
     }
     specs.iter().try_for_each(|spec| super::choices::check_associations(spec, cluster))?;
-    let Some(first) = specs.first() else { return Err(Errno::InvalidJobId.into()) };
+    let Some(first) = specs.first() else { return Err(Errno::ESLURM_INVALID_JOB_ID.into()) };
     if let Some(account) = &mut changes.account {
         *account = first.account.clone().unwrap_or_default();
         // With mcs/account, a job's label follows its account.
@@ -148,7 +148,7 @@ fn validate_association(
     if let Some(qos) = &mut changes.qos {
         if specs.iter().any(|spec| spec.qos != first.qos) {
             let text = "the selected jobs have different default QOS; name one";
-            return Err(Refused::because(Errno::InvalidQos.number(), text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_QOS, text));
         }
         if first.qos_list().is_none() {
             *qos = first.qos.clone().unwrap_or_default();

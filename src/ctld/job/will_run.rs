@@ -1,7 +1,7 @@
 //! `--test-only`: estimates when a job would start.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Errno, JobBase, JobSpec, PartitionName, Placement};
+use flurm_model::{Cluster, Errno, JobBase, JobSpec, PartitionName, Placement, Refusal};
 use flurm_sched::{Forecast, ForecastTarget};
 use flurm_wire::records::{JobDesc, WillRun};
 use flurm_wire::{JobRef, Message, UnixTime};
@@ -12,17 +12,16 @@ use crate::action::Action;
 use crate::job::admission::{admit, submitter_of};
 use crate::job::feasibility::infeasible;
 use crate::job::submit::{allocation_job, batch_job};
-use crate::refused::Refused;
 use crate::request::Rpc;
 use crate::view::context::ViewContext;
 
 /// Validates the request, and replies with the job's expected start time and nodes.
-pub(crate) fn decide(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
+pub(crate) fn decide(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refusal> {
     let Rpc { request, cluster, now, .. } = rpc;
     if let Some(number) = desc.job_number() {
         let job = visible_job(Visibility::of(request, cluster), cluster, number)?;
         if job.base != JobBase::Pending {
-            return Err(Errno::Disabled.into());
+            return Err(Errno::ESLURM_DISABLED.into());
         }
         return Ok(Action::Reply(forecast(cluster, now, ForecastTarget::Waiting(job.id))));
     }
@@ -36,7 +35,7 @@ pub(crate) fn decide(rpc: Rpc<'_>, desc: &JobDesc) -> Result<Action, Refused> {
     let spec = cluster.would_accept(now, &spec)?;
     if let Some(refusal) = infeasible(cluster, &spec, now) {
         // srun prints an explanation as an error, where scripts expect only the verdict.
-        return Err(if spec.batch.is_some() { refusal.into() } else { refusal.errno.into() });
+        return Err(if spec.batch.is_some() { refusal } else { refusal.errno.into() });
     }
     Ok(Action::Reply(forecast(cluster, now, ForecastTarget::New(&spec, &spec.partitions))))
 }
@@ -84,7 +83,7 @@ fn forecast(cluster: &Cluster, now: Time, requested: ForecastTarget<'_>) -> Mess
         }
     };
     let Some((Forecast { start, partition, placements }, preemptees)) = found else {
-        return Refused::from(Errno::RequestedNodeConfigUnavailable).message();
+        return Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into();
     };
     let mut reply = view.will_run(job, start, &partition, &placements);
     if let Message::ResponseJobWillRun(reply) = &mut reply {

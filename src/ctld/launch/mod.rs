@@ -228,7 +228,7 @@ impl ViewContext<'_> {
     /// Returns the text that flurmd adds to the output of a failed job's steps, or else of its script.
     fn termination_message(&self, job: &Job) -> Option<String> {
         if job.base == JobBase::Failed {
-            return Some(job.reason_text.clone()).filter(|text| !text.is_empty());
+            return Some(job.reason_text.to_string()).filter(|text| !text.is_empty());
         }
         self.cluster.failed_prolog(job.id).filter(|_| job.is_batch()).map(ToString::to_string)
     }

@@ -3,13 +3,12 @@
 //! Source: `launch_prolog`, `prolog_complete`.
 
 use flurm_base::{AttemptId, JobId};
-use flurm_model::{Job, JobBase, JobSpec, NodeName, Operation, Settings, prolog_flags};
+use flurm_model::{Job, JobBase, JobSpec, NodeName, Operation, Refusal, Settings, prolog_flags};
 use flurm_wire::launch_fields::{CLIENT_ENTRY, TERM_ENTRY, mixed_aliases};
 use flurm_wire::records::{CredentialBody, PrologComplete, PrologLaunch, StepInfo};
 use flurm_wire::{EXTERN_STEP, Errno, INFINITE, NO_VAL, StepId};
 
 use crate::action::Action;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 use crate::view::context::{ViewContext, ordered_hosts, unix};
 
@@ -94,11 +93,11 @@ impl ViewContext<'_> {
 }
 
 /// Handles a node's prolog completion report.
-pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Action, Refused> {
+pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Action, Refusal> {
     let Rpc { cluster, now, .. } = rpc;
     let step = end.job.0;
     let job = cluster.job(JobId(step.job_id));
-    let job = job.ok_or_else(|| Refused::from(flurm_model::Errno::InvalidJobId))?;
+    let job = job.ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_JOB_ID))?;
     let attempt = if step.sluid == 0 { job.attempt } else { AttemptId(step.sluid) };
     let node = NodeName::from(end.node_name.as_deref().unwrap_or(""));
     let errno = end.prolog_rc;
@@ -107,10 +106,10 @@ pub(crate) fn complete(rpc: Rpc<'_>, end: &PrologComplete) -> Result<Action, Ref
 }
 
 /// Refuses `--x11` for batch jobs, or without `PrologFlags=X11`.
-pub(crate) fn check_x11(spec: &JobSpec, settings: &Settings) -> Result<(), Refused> {
+pub(crate) fn check_x11(spec: &JobSpec, settings: &Settings) -> Result<(), Refusal> {
     let requested = spec.requests.x11 != 0;
     if requested && (spec.batch.is_some() || !settings.programs.has(prolog_flags::X11)) {
-        return Err(Refused::plain(Errno::ESLURM_X11_NOT_AVAIL.0));
+        return Err(Refusal::from(Errno::ESLURM_X11_NOT_AVAIL));
     }
     Ok(())
 }

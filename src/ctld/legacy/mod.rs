@@ -7,9 +7,7 @@
 mod tests;
 
 use flurm_conf::Conf;
-use flurm_model::{Cluster, Errno, JobSpec, PartitionConf, Settings};
-
-use crate::refused::Refused;
+use flurm_model::{Cluster, Errno, JobSpec, PartitionConf, Refusal, Settings};
 
 /// Whether the files leave multifactor priorities without anything to order jobs by.
 fn is_unweighted(conf: &Conf) -> bool {
@@ -47,7 +45,7 @@ pub(crate) fn check_account(
     cluster: &Cluster,
     spec: &JobSpec,
     conf: &PartitionConf,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let lists = |names: &[String]| {
         let account = spec.account.as_deref();
         account.is_some_and(|account| names.iter().any(|name| name.eq_ignore_ascii_case(account)))
@@ -58,5 +56,5 @@ pub(crate) fn check_account(
         return Ok(());
     }
     let text = format!("partition {} does not allow this account", conf.name);
-    Err(Refused::because(Errno::InvalidAccount.number(), text))
+    Err(Refusal::new(Errno::ESLURM_INVALID_ACCOUNT, text))
 }

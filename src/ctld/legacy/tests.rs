@@ -11,7 +11,7 @@ use super::{chooses_unweighted_multifactor, keep_basic_priority};
 use crate::test_support::request_from;
 use crate::{Action, Request, cluster_config, decide};
 
-const NOW: Time = Time(1_000_000_000);
+const NOW: Time = Time::from_micros(1_000_000_000);
 const USER: u32 = 1000;
 
 /// The versions that a cluster has had, and whether it keeps the rules of 0.2.0.
@@ -116,21 +116,21 @@ fn an_upgraded_cluster_refuses_the_jobs_that_its_access_lists_refused() {
     let enforced = "AllowAccounts=science\nAccountingStorageEnforce=associations";
     let cases = [
         ("AllowAccounts=science", Some("Science"), None),
-        ("AllowAccounts=science", Some("arts"), Some(Errno::InvalidAccount)),
-        ("AllowAccounts=science", None, Some(Errno::InvalidAccount)),
-        ("DenyAccounts=arts", Some("arts"), Some(Errno::InvalidAccount)),
+        ("AllowAccounts=science", Some("arts"), Some(Errno::ESLURM_INVALID_ACCOUNT)),
+        ("AllowAccounts=science", None, Some(Errno::ESLURM_INVALID_ACCOUNT)),
+        ("DenyAccounts=arts", Some("arts"), Some(Errno::ESLURM_INVALID_ACCOUNT)),
         ("DenyAccounts=arts", None, None),
         (enforced, None, None),
-        (enforced, Some("physics"), Some(Errno::InvalidAccount)),
-        ("AllowQos=high", None, Some(Errno::InvalidQos)),
-        ("AllowGroups=staff", None, Some(Errno::MissingPartitionGroup)),
+        (enforced, Some("physics"), Some(Errno::ESLURM_INVALID_ACCOUNT)),
+        ("AllowQos=high", None, Some(Errno::ESLURM_INVALID_QOS)),
+        ("AllowGroups=staff", None, Some(Errno::ESLURM_JOB_MISSING_REQUIRED_PARTITION_GROUP)),
     ];
     for (versions, is_upgraded) in HISTORIES {
         for (rule, account, errno) in cases {
             let cluster = cluster(versions, &format!("PartitionName=lab Nodes=n1 {rule}"));
             let (partition, account) = (Some("lab".into()), account.map(Into::into));
             let outcome = submit(&cluster, JobDesc { partition, account, ..JobDesc::default() });
-            let expected = errno.filter(|_| is_upgraded).map(Errno::number);
+            let expected = errno.filter(|_| is_upgraded).map(|errno| errno.0);
             assert_eq!(outcome.err(), expected, "{versions:?}: {rule}");
         }
     }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use flurm_base::knob::Knob;
+use flurm_model::Refusal;
 use flurm_wire::frame::REPLY_BYTES_MAX;
 use flurm_wire::records::JobInfo;
 use flurm_wire::{Errno, Message, Release, Wire, Writer};
 
 use super::block::{Block, Entry, Part, digest, mix, offset};
-use crate::refused::Refused;
 
 /// Bytes of uncached records at which they are compressed; LZ4 looks back no further.
 static BLOCK_BYTES: Knob<usize> = Knob::new("ctld.listing.block_bytes", 64 << 10, 256, 64 << 10);
@@ -103,7 +103,7 @@ impl Builder {
     pub(super) fn list(
         mut self,
         records: impl Iterator<Item = impl Wire>,
-    ) -> Result<Listing, Refused> {
+    ) -> Result<Listing, Refusal> {
         for record in records {
             let record = self.push(&record)?;
             self.note(record);
@@ -115,7 +115,7 @@ impl Builder {
     pub(super) fn list_jobs(
         mut self,
         jobs: impl Iterator<Item = JobInfo>,
-    ) -> Result<Listing, Refused> {
+    ) -> Result<Listing, Refusal> {
         let mut scratch = Writer::new(self.pending.release());
         for mut job in jobs {
             self.push(&job)?;
@@ -128,7 +128,7 @@ impl Builder {
     }
 
     /// Encodes a record and returns its digest.
-    fn push(&mut self, record: &impl Wire) -> Result<u64, Refused> {
+    fn push(&mut self, record: &impl Wire) -> Result<u64, Refusal> {
         let start = self.pending.bytes().len();
         record.encode(&mut self.pending);
         let bytes = self.pending.bytes();
@@ -149,17 +149,17 @@ impl Builder {
     }
 
     /// Appends cached records, each of which the caller passes to [`Self::note`].
-    pub(super) fn append(&mut self, part: Part) -> Result<(), Refused> {
+    pub(super) fn append(&mut self, part: Part) -> Result<(), Refusal> {
         self.grow(part.length())?;
         self.listing.parts.push(part);
         Ok(())
     }
 
-    fn grow(&mut self, bytes: usize) -> Result<(), Refused> {
+    fn grow(&mut self, bytes: usize) -> Result<(), Refusal> {
         self.listing.length += bytes;
         match self.listing.length <= BODY_BYTES_MAX {
             true => Ok(()),
-            false => Err(Refused::plain(Errno::ESLURM_RESULT_TOO_LARGE.0)),
+            false => Err(Refusal::from(Errno::ESLURM_RESULT_TOO_LARGE)),
         }
     }
 
@@ -186,6 +186,6 @@ mod tests {
         let mut append =
             || builder.append(Part { block: block.clone(), slots: 1, priorities: Vec::new() });
         assert!((0..1_023).all(|_| append().is_ok()));
-        assert_eq!(append(), Err(Refused::plain(Errno::ESLURM_RESULT_TOO_LARGE.0)));
+        assert_eq!(append(), Err(Refusal::from(Errno::ESLURM_RESULT_TOO_LARGE)));
     }
 }

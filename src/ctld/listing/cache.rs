@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use flurm_base::knob::Knob;
-use flurm_model::{Cluster, ConfigSnapshot, Job, Partition, PartitionName};
+use flurm_model::{Cluster, ConfigSnapshot, Job, Partition, PartitionName, Refusal};
 use flurm_wire::Release;
 use flurm_wire::records::PartitionInfo;
 
 use super::body::Builder;
 use super::page::{Encoder, PAGE_IDS, Page, Wanted};
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 use crate::view::job::SHOW_DETAIL;
 
@@ -92,7 +91,7 @@ impl Cache {
         show_flags: u16,
         jobs: impl Iterator<Item = &'a Arc<Job>>,
         builder: &mut Builder,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Refusal> {
         self.validate(view.cluster);
         // Records repeat the request's flags until 24.05.
         let flags = show_flags & if view.release <= Release::V24_05 { !0 } else { SHOW_DETAIL };

@@ -17,7 +17,7 @@ mod tests;
 use flurm_base::Time;
 use flurm_base::knob::Knob;
 use flurm_conf::Topologies;
-use flurm_model::Cluster;
+use flurm_model::{Cluster, Refusal};
 use flurm_wire::messages::{JobStateResponse, PriorityFactorsResponse};
 use flurm_wire::records::{JobInfoMsg, NodeInfoMsg, PartitionInfoMsg, StepInfoMsg};
 use flurm_wire::{Message, Release, UnixTime};
@@ -30,7 +30,6 @@ use self::select::Scope;
 use crate::access::rpc::authorize;
 use crate::access::visibility::Visibility;
 use crate::job::sluid;
-use crate::refused::Refused;
 use crate::request::Request;
 use crate::view::context::ViewContext;
 
@@ -111,7 +110,7 @@ pub fn build(
     now: Time,
     topologies: Option<&Topologies>,
     cache: Option<&mut Cache>,
-) -> Result<Listing, Refused> {
+) -> Result<Listing, Refusal> {
     let resolved = sluid::with_job_id(request.message, cluster)?;
     let message = resolved.as_ref().unwrap_or(request.message);
     authorize(request.identity, message, cluster)?;
@@ -163,7 +162,7 @@ fn jobs(
     view: &ViewContext<'_>,
     visibility: Visibility<'_>,
     cache: Option<&mut Cache>,
-) -> Result<Listing, Refused> {
+) -> Result<Listing, Refusal> {
     let (records, show_flags) = select::jobs(message, view.cluster, visibility)?;
     let (last_update, last_backfill) = (UnixTime(view.now.secs()), view.last_backfill());
     let empty = JobInfoMsg { last_update, last_backfill, jobs: Vec::new() };

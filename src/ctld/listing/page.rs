@@ -3,12 +3,11 @@
 use std::sync::{Arc, Weak};
 
 use flurm_base::JobId;
-use flurm_model::Job;
+use flurm_model::{Job, Refusal};
 use flurm_wire::{Wire, Writer};
 
 use super::block::{Block, Entry, Part, digest, mix, offset};
 use super::body::Builder;
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 use crate::view::job::Stability;
 
@@ -160,7 +159,7 @@ impl<'v, 'a> Encoder<'v, 'a> {
         (page, slots): (&Page, u64),
         wanted: &[Wanted<'_>],
         builder: &mut Builder,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Refusal> {
         let computed = wanted.iter().map(|wanted| self.view.priority(wanted.job));
         let priorities: Vec<u32> = if self.patches { computed.collect() } else { Vec::new() };
         let sources = page.sources.iter().enumerate().filter(|(slot, _)| slots >> slot & 1 == 1);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use flurm_base::JobId;
 use flurm_base::slurm::SHOW_ALL;
-use flurm_model::{Cluster, Errno, Job, JobArray, JobFlags, Partition};
+use flurm_model::{Cluster, Errno, Job, JobArray, JobFlags, Partition, Refusal};
 use flurm_wire::messages::{JobQuery, JobState, PriorityFactorsRequest};
 use flurm_wire::messages::{SelectedJob, StepInfoRequest};
 use flurm_wire::records::NodeInfo;
@@ -14,7 +14,6 @@ use flurm_wire::{Message, NO_VAL};
 use crate::access::rpc::unsupported;
 use crate::access::visibility::Visibility;
 use crate::job::target::Target;
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 use crate::view::job::SHOW_DETAIL;
 
@@ -99,7 +98,7 @@ pub(crate) fn jobs<'a>(
     message: &Message,
     cluster: &'a Cluster,
     visibility: Visibility<'a>,
-) -> Result<(Records<'a, &'a Arc<Job>>, u16), Refused> {
+) -> Result<(Records<'a, &'a Arc<Job>>, u16), Refusal> {
     let scope = || Scope::of(message, visibility).jobs(cluster);
     let (jobs, flags) = match message {
         Message::RequestJobInfo(query) => (scope(), query.show_flags),
@@ -124,7 +123,7 @@ pub(crate) fn jobs<'a>(
         && cluster.federated(JobId(query.job.0.job_id)).is_some()
         && jobs.peek().is_none()
     {
-        return Err(Errno::InvalidJobId.into());
+        return Err(Errno::ESLURM_INVALID_JOB_ID.into());
     }
     Ok((Box::new(jobs), flags))
 }
@@ -134,9 +133,9 @@ fn queried<'a>(
     query: &JobQuery,
     cluster: &'a Cluster,
     visibility: Visibility<'_>,
-) -> Result<&'a Job, Refused> {
+) -> Result<&'a Job, Refusal> {
     let (_, job) = Target::number(query.job.0.job_id).find(cluster)?;
-    if visibility.job(job) { Ok(job) } else { Err(Errno::InvalidJobId.into()) }
+    if visibility.job(job) { Ok(job) } else { Err(Errno::ESLURM_INVALID_JOB_ID.into()) }
 }
 
 /// Selects a job, or all records of an array or hetjob.
@@ -144,12 +143,12 @@ fn single<'a>(
     query: &JobQuery,
     cluster: &'a Cluster,
     visibility: Visibility<'_>,
-) -> Result<Records<'a, &'a Arc<Job>>, Refused> {
+) -> Result<Records<'a, &'a Arc<Job>>, Refusal> {
     let (id, job) = (JobId(query.job.0.job_id), queried(query, cluster, visibility)?);
     let ids: Records<'a, JobId> = match cluster.array_index(id) {
         // A SLUID names one task, although its job ID may be that of the whole array.
         Some(_) if query.job.0.sluid != 0 => {
-            Box::new(std::iter::once(cluster.job(id).ok_or(Errno::InvalidJobId)?.id))
+            Box::new(std::iter::once(cluster.job(id).ok_or(Errno::ESLURM_INVALID_JOB_ID)?.id))
         }
         Some(array) => Box::new(array.records.iter().copied()),
         None if job.is_led() => Box::new(std::iter::once(id)),
@@ -205,7 +204,7 @@ pub(crate) fn nodes<'a>(
     message: &Message,
     view: &'a ViewContext<'_>,
     visibility: Visibility<'_>,
-) -> Result<Records<'a, NodeInfo>, Refused> {
+) -> Result<Records<'a, NodeInfo>, Refusal> {
     visibility.nodes()?;
     let (nodes, show_flags): (Records<'a, _>, _) = match message {
         Message::RequestNodeInfo(query) => (Box::new(view.cluster.nodes()), query.show_flags),
@@ -226,7 +225,7 @@ pub(crate) fn partitions<'a>(
     cluster: &'a Cluster,
     visibility: Visibility<'a>,
     show_flags: u16,
-) -> Result<impl Iterator<Item = &'a Partition>, Refused> {
+) -> Result<impl Iterator<Item = &'a Partition>, Refusal> {
     visibility.partitions()?;
     Ok(cluster.partitions().filter(move |one| visibility.lists_partition(one, show_flags)))
 }

@@ -1,25 +1,24 @@
 //! Addresses of nodes that a client's slurm.conf does not have: dynamic and cloud nodes, and those
 //! that `scontrol update` moved.
 
-use flurm_model::{Cluster, InitialState, Node, NodeChanges, NodeFlags, NodeName};
+use flurm_model::{Cluster, InitialState, Node, NodeChanges, NodeFlags, NodeName, Refusal};
 use flurm_wire::Errno;
 use flurm_wire::messages::NodeAddrs;
 
 use crate::job::submit::nodes;
-use crate::refused::Refused;
 
 /// Returns the name, host and port of the existing nodes in a `REQUEST_NODE_ALIAS_ADDRS`.
 pub(crate) fn endpoints(
     query: &NodeAddrs,
     cluster: &Cluster,
-) -> Result<Vec<(NodeName, String, u16)>, Refused> {
+) -> Result<Vec<(NodeName, String, u16)>, Refusal> {
     let names = nodes(&query.node_list, "nodes")?;
     let known = names.iter().filter_map(|name| cluster.node(name));
     let found: Vec<_> = known
         .map(|node| (node.conf.name.clone(), node.conf.address.clone(), node.conf.port))
         .collect();
     match found.is_empty() {
-        true => Err(Refused::plain(Errno::SLURM_NO_CHANGE_IN_DATA.0)),
+        true => Err(Refusal::from(Errno::SLURM_NO_CHANGE_IN_DATA)),
         false => Ok(found),
     }
 }

@@ -4,24 +4,22 @@ use flurm_base::Time;
 use flurm_conf::NodeState;
 use flurm_model::{
     Cluster, Command, Errno, InitialState, Node, NodeChanges, NodeConf, NodeFlags, NodeSettings,
-    Operation,
+    Operation, Refusal,
 };
-use flurm_wire::Errno as WireErrno;
 use flurm_wire::records::{NodeRegistration, UpdateNode};
 
 use crate::action::Action;
 use crate::node::control;
 use crate::node::power::seconds;
 use crate::node::selection::select;
-use crate::refused::Refused;
 use crate::request::{Gather, ReplyKind};
 
 /// Registration type of `slurmd -Z` (slurm_protocol_defs.h, `DYN_NODE_NORM`).
 const DYNAMIC_NORM: u8 = 2;
 
 /// Parses a `NodeName=` line in slurm.conf syntax.
-fn line(text: &str, cluster: &Cluster) -> Result<(Vec<NodeConf>, NodeSettings), Refused> {
-    let failed = |text: String| Refused::because(Errno::InvalidNodeName.number(), text);
+fn line(text: &str, cluster: &Cluster) -> Result<(Vec<NodeConf>, NodeSettings), Refusal> {
+    let failed = |text: String| Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, text);
     if text.contains('\n') || !text.to_ascii_lowercase().starts_with("nodename=") {
         return Err(failed(format!("Failed to parse nodeline '{text}'")));
     }
@@ -52,26 +50,26 @@ fn creation(nodes: Vec<NodeConf>, settings: NodeSettings, at: Time) -> Command {
     Operation::CreateNodes { nodes, settings }.at(at)
 }
 
-pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Action, Refused> {
+pub(crate) fn create(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Action, Refusal> {
     let (nodes, settings) = line(msg.extra.as_deref().unwrap_or(""), cluster)
-        .map_err(|refused| Refused { errno: WireErrno::SLURM_ERROR.0, ..refused })?;
+        .map_err(|refused| Refusal { errno: Errno::SLURM_ERROR, ..refused })?;
     let comes_later =
         |node: &NodeConf| matches!(node.initial, InitialState::Future | InitialState::Cloud);
     if !settings.is_external && !nodes.iter().all(comes_later) {
         let text = "Only State=FUTURE, CLOUD, or EXTERNAL allowed for nodes created by scontrol";
-        return Err(Refused::because(Errno::InvalidNodeState.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_STATE, text));
     }
     if let Some(known) = nodes.iter().find(|node| cluster.node(&node.name).is_some()) {
         let text = format!("Node already exists in the node table ({})", known.name);
-        return Err(Refused::because(WireErrno::ESLURM_NODE_ALREADY_EXISTS.0, text));
+        return Err(Refusal::new(Errno::ESLURM_NODE_ALREADY_EXISTS, text));
     }
     Ok(Action::Propose(Box::new(creation(nodes, settings, now)), ReplyKind::Code))
 }
 
-pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Action, Refused> {
+pub(crate) fn delete(msg: &UpdateNode, cluster: &Cluster, now: Time) -> Result<Action, Refusal> {
     let names = select(cluster, msg.node_names.as_deref().unwrap_or_default(), "NodeName")?;
     if names.is_empty() {
-        return Err(Errno::InvalidNodeName.into());
+        return Err(Errno::ESLURM_INVALID_NODE_NAME.into());
     }
     let command = |node| Box::new(Operation::DeleteNode { node }.at(now));
     Ok(Action::ProposeMany(names.into_iter().map(command).collect(), Gather::FirstRefusal))
@@ -83,7 +81,7 @@ pub(crate) fn of_daemon(
     peer: &str,
     cluster: &Cluster,
     now: Time,
-) -> Result<Option<Command>, Refused> {
+) -> Result<Option<Command>, Refusal> {
     let name = registration.node_name.as_deref().unwrap_or("");
     if registration.dynamic_type != DYNAMIC_NORM || cluster.node(name).is_some() {
         return Ok(None);
@@ -102,7 +100,7 @@ pub(super) fn of_successor(
     is_replaced: bool,
     cluster: &Cluster,
     now: Time,
-) -> Result<Vec<Command>, Refused> {
+) -> Result<Vec<Command>, Refusal> {
     let by_scontrol = matches!(node.configured.initial, InitialState::Future | InitialState::Cloud);
     if registration.dynamic_type != DYNAMIC_NORM
         || !node.flags.has(NodeFlags::DYNAMIC_NORM)
@@ -168,7 +166,7 @@ fn defined(
     registration: &NodeRegistration,
     peer: &str,
     cluster: &Cluster,
-) -> Result<(Vec<NodeConf>, NodeSettings), Refused> {
+) -> Result<(Vec<NodeConf>, NodeSettings), Refusal> {
     let name = registration.node_name.as_deref().unwrap_or("");
     let (mut nodes, mut settings) =
         line(registration.dynamic_conf.as_deref().unwrap_or(""), cluster)?;

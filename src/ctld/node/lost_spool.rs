@@ -19,11 +19,13 @@ const SUPERSEDED_FOR: Span = Span::secs(300);
 /// Replicas of every cluster version keep it there. Zero means that the ID is unknown.
 pub(super) fn tag(facts: &mut NodeFacts, spool_id: u32) {
     let tag = i64::from(launch_fields::spool_tag(spool_id));
-    facts.boot = facts.boot.map(|boot| Time(Time::from_secs(boot.secs()).0.saturating_add(tag)));
+    facts.boot = facts
+        .boot
+        .map(|boot| Time::from_micros(Time::from_secs(boot.secs()).micros().saturating_add(tag)));
 }
 
 fn tag_of(facts: &NodeFacts) -> Option<i64> {
-    facts.boot.map(|boot| boot.0.rem_euclid(MICROS_PER_SECOND)).filter(|tag| *tag != 0)
+    facts.boot.map(|boot| boot.micros().rem_euclid(MICROS_PER_SECOND)).filter(|tag| *tag != 0)
 }
 
 /// Returns the SPANK entries that address a launch to the daemon that registered last.

@@ -4,14 +4,13 @@ use flurm_base::Time;
 use flurm_conf::{Conf, Parameters};
 use flurm_model::{
     ClusterAct, Errno, ExceptionChange, Job, JobFlags, Limit, NodeName, Operation, Overridable,
-    PowerRules, Reply,
+    PowerRules, Refusal, Reply,
 };
 use flurm_wire::messages::{RcMsg, RebootNodes, SuspendExceptions};
-use flurm_wire::{Errno as WireErrno, Message, NO_VAL, Release};
+use flurm_wire::{Message, NO_VAL, Release};
 
 use crate::action::Action;
 use crate::node::selection::select;
-use crate::refused::Refused;
 use crate::request::{Gather, ReplyKind, Rpc, code};
 use crate::view::context::ViewContext;
 
@@ -21,16 +20,16 @@ const FLAG_ASAP: u16 = 1;
 const FLAG_FORCE: u16 = 2;
 
 /// Handles `scontrol reboot` with one command per node. Administrators only.
-pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<Action, Refused> {
+pub(crate) fn reboot(rpc: Rpc<'_>, msg: &RebootNodes, release: u16) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     if !settings.power.reboots || msg.power_action_name.is_some() {
         let text = "RebootProgram is not set, or the power action is unknown";
-        return Err(Refused::because(WireErrno::ESLURM_INVALID_POWER_ACTION.0, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_POWER_ACTION, text));
     }
     if msg.flags & FLAG_FORCE != 0 {
         let text = "nodes are only rebooted once their jobs have ended: cancel or requeue them";
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     let list = msg.node_list.as_ref().filter(|list| !list.eq_ignore_ascii_case("ALL"));
     let names = match list {
@@ -104,14 +103,14 @@ pub(crate) fn change_exceptions(
     kind: Overridable,
     msg: &SuspendExceptions,
     now: Time,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     let text = msg.update_str.clone().unwrap_or_default();
     // slurm.h, `update_mode_t`.
     let change = match msg.mode {
         0 => ExceptionChange::Set(text),
         1 => ExceptionChange::Add(text),
         2 => ExceptionChange::Remove(text),
-        _ => return Err(Errno::NotSupported.into()),
+        _ => return Err(Errno::ESLURM_NOT_SUPPORTED.into()),
     };
     let act = ClusterAct::ChangeSuspendExceptions(kind, change);
     Ok(Action::Propose(Box::new(Operation::OfCluster { act }.at(now)), ReplyKind::Code))

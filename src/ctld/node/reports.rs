@@ -4,23 +4,23 @@ use std::collections::BTreeSet;
 
 use flurm_base::{AttemptId, JobId, Time};
 use flurm_model::{
-    BatchEnd, Cluster, Errno, Launch, NodeFacts, NodeFlags, NodeName, Operation, ReportedFeatures,
+    BatchEnd, Cluster, Errno, Launch, NodeFacts, NodeFlags, NodeName, Operation, Refusal,
+    ReportedFeatures,
 };
 use flurm_wire::launch_fields::SpoolEntry;
 use flurm_wire::messages::{CompleteBatchScript, EpilogComplete};
 use flurm_wire::records::{NodeRegistration, TresRecord};
-use flurm_wire::{EXTERN_STEP, Errno as WireErrno, StepId, UnixTime};
+use flurm_wire::{EXTERN_STEP, StepId, UnixTime};
 
 use crate::accounting::usage::with_usage;
 use crate::action::Action;
 use crate::node::{dynamic, lost_spool};
-use crate::refused::Refused;
 use crate::request::{Gather, ReplyKind, Rpc};
 
 /// Registration flags of a node daemon (slurm_protocol_defs.h, `SLURMD_REG_FLAG_*`).
 const REGISTRATION_WANTS_TRES: u16 = 1 << 1;
 
-pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<Action, Refused> {
+pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<Action, Refusal> {
     let Rpc { cluster, now, .. } = rpc;
     let peer = rpc.request.peer.as_str();
     // The daemon registers again after its node is created.
@@ -28,10 +28,10 @@ pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<
         return Ok(Action::Propose(Box::new(command), ReplyKind::Again));
     }
     let name = registration.node_name.as_deref().unwrap_or("");
-    let node = cluster.node(name).ok_or_else(|| Refused::from(Errno::InvalidNodeName))?;
+    let node = cluster.node(name).ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_NODE_NAME))?;
     if node.is_external() {
         let text = format!("{name} has State=EXTERNAL, and so no daemon");
-        return Err(Refused::because(Errno::InvalidNodeState.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_STATE, text));
     }
     if let Some(drain) = crate::slurmd::drain_instead(registration, node, cluster, now) {
         return Ok(drain);
@@ -47,7 +47,7 @@ pub(crate) fn register(rpc: Rpc<'_>, registration: &NodeRegistration) -> Result<
         lost_spool::tag(&mut facts, spool.id);
         if lost_spool::is_superseded(node, &facts, now) {
             let text = format!("a later run of the daemon of {name} has registered");
-            return Err(Refused::because(WireErrno::ESLURM_ALREADY_DONE.0, text));
+            return Err(Refusal::new(Errno::ESLURM_ALREADY_DONE, text));
         }
         if let Some(first_run) = spool.first_run {
             let is_lost = |before| lost_spool::is_lost(before, &facts, first_run);
@@ -132,10 +132,10 @@ pub(super) fn facts(registration: &NodeRegistration) -> NodeFacts {
     }
 }
 
-pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<Action, Refused> {
+pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<Action, Refusal> {
     let Rpc { cluster, now, .. } = rpc;
     let step = end.step_id.0;
-    let lost = end.slurm_rc == WireErrno::ESLURMD_STEP_NOTRUNNING.0;
+    let lost = end.slurm_rc == Errno::ESLURMD_STEP_NOTRUNNING.0;
     let usage = end.jobacct.as_ref();
     let end = BatchEnd {
         job: JobId(step.job_id),
@@ -150,7 +150,7 @@ pub(crate) fn batch_complete(rpc: Rpc<'_>, end: &CompleteBatchScript) -> Result<
     Ok(Action::Propose(Box::new(command), ReplyKind::Report))
 }
 
-pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Action, Refused> {
+pub(crate) fn epilog_complete(end: &EpilogComplete, now: Time) -> Result<Action, Refusal> {
     let step = end.job.0;
     let command = Operation::EpilogComplete {
         job: JobId(step.job_id),

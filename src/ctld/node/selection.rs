@@ -4,13 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flurm_base::Hostlist;
-use flurm_model::{Cluster, Errno, NodeName};
-
-use crate::refused::Refused;
+use flurm_model::{Cluster, Errno, NodeName, Refusal};
 
 /// Expands `text`, keeping the order and the first occurrence of each node. `key` names it in errors.
-pub(crate) fn select(cluster: &Cluster, text: &str, key: &str) -> Result<Vec<NodeName>, Refused> {
-    let invalid = |cause: String| Refused::because(Errno::InvalidNodeName.number(), cause);
+pub(crate) fn select(cluster: &Cluster, text: &str, key: &str) -> Result<Vec<NodeName>, Refusal> {
+    let invalid = |cause: String| Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, cause);
     let words = Hostlist::parse(text).map_err(|error| invalid(format!("{key}={text}: {error}")))?;
     let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
     let mut by_host = None;
@@ -55,7 +53,7 @@ pub(crate) fn update(
     current: &[NodeName],
     text: &str,
     key: &str,
-) -> Result<Vec<NodeName>, Refused> {
+) -> Result<Vec<NodeName>, Refusal> {
     if !is_relative(text) {
         return select(cluster, text, key);
     }

@@ -5,13 +5,12 @@
 
 use flurm_base::Time;
 use flurm_conf::{Conf, NamedTopology, Parameters, Topologies, TopologyKind};
-use flurm_model::{Cluster, Config, Errno, NodeName};
+use flurm_model::{Cluster, Config, Errno, NodeName, Refusal};
 use flurm_wire::messages::{TOPOLOGY_FLAT, TopologyResponse};
 use flurm_wire::records::NodeInfo;
 use flurm_wire::{Message, Release};
 
 use crate::node::topology::{describe, describe_geometry, topology};
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
 const STORED: &str = Topologies::DEFAULT_NAME;
@@ -56,7 +55,7 @@ pub(super) fn with_nodes(conf: &Conf, named: &NamedTopology) -> flurm_model::Top
 ///
 /// # Errors
 /// An update names another topology than the default.
-pub fn to_stored(message: &Message, all: &Topologies) -> Result<Option<Message>, Refused> {
+pub fn to_stored(message: &Message, all: &Topologies) -> Result<Option<Message>, Refusal> {
     let name = all.cluster_default().name.as_str();
     let in_line = |line: &Option<String>| line.as_deref().map(|line| renamed_in_line(line, name));
     let mut changed = match message {
@@ -114,7 +113,7 @@ pub fn show(
     let default = all.cluster_default();
     let name = name.filter(|name| !name.is_empty()).unwrap_or(&default.name);
     let Some(named) = all.named(name) else {
-        return unavailable(format!("no topology is named {name}")).message();
+        return unavailable(format!("no topology is named {name}")).into();
     };
     // A client can decode only the plugins that it has loaded. Before 25.05 it does not read
     // topology.yaml, and so has that of `TopologyPlugin`. Before 23.11 all replies are switches.
@@ -125,17 +124,17 @@ pub fn show(
                 plugin_id: TOPOLOGY_FLAT,
                 ..TopologyResponse::default()
             }),
-            _ => unavailable("TopologyPlugin differs from topology.yaml".to_owned()).message(),
+            _ => unavailable("TopologyPlugin differs from topology.yaml".to_owned()).into(),
         };
     }
     let view = ViewContext::new(cluster, now);
     match &named.geometry {
         Some(geometry) if release >= Release::V26_05 => return describe_geometry(&view, geometry),
         Some(_) => {
-            return unavailable(format!("{name}: rings and tori need a client of 26.05")).message();
+            return unavailable(format!("{name}: rings and tori need a client of 26.05")).into();
         }
         None if !named.is_enforced() => {
-            return unavailable(format!("{name}: a torus needs topology.yaml")).message();
+            return unavailable(format!("{name}: a torus needs topology.yaml")).into();
         }
         None => {}
     }
@@ -145,8 +144,8 @@ pub fn show(
     }
 }
 
-fn unavailable(text: String) -> Refused {
-    Refused::because(Errno::RequestedTopoConfigUnavailable.number(), text)
+fn unavailable(text: String) -> Refusal {
+    Refusal::new(Errno::ESLURM_REQUESTED_TOPO_CONFIG_UNAVAILABLE, text)
 }
 
 /// Splits `NAME:UNIT,…` into each name and what follows it.

@@ -2,23 +2,22 @@
 
 use flurm_base::slurm::node_state;
 use flurm_base::{Hostlist, Span};
-use flurm_model::{Cluster, Errno, NodeChanges, NodeName, NodeStateChange, Operation};
+use flurm_model::{Cluster, Errno, NodeChanges, NodeName, NodeStateChange, Operation, Refusal};
 use flurm_wire::records::UpdateNode;
 use flurm_wire::{INFINITE, NO_VAL};
 
 use crate::action::Action;
 use crate::job::submit::number;
 use crate::node::selection::select;
-use crate::refused::Refused;
 use crate::request::{Gather, Rpc};
 
 /// Handles a node update with one command per node. Administrators only.
-pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Action, Refused> {
+pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let settings = cluster.settings();
     let names = select(cluster, change.node_names.as_deref().unwrap_or_default(), "NodeName")?;
     if names.is_empty() {
-        return Err(Errno::InvalidNodeName.into());
+        return Err(Errno::ESLURM_INVALID_NODE_NAME.into());
     }
     let common = changes(change)?;
     check_state(change.node_state, &names, cluster)?;
@@ -29,12 +28,12 @@ pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Action, Refuse
         && rpc.request.restrictions.power_budget(cluster).is_some_and(|it| it < off.count())
     {
         let text = "the nodes would exceed SlurmctldParameters=max_powered_nodes";
-        return Err(Refused::because(flurm_wire::Errno::ESLURM_MAX_POWERED_NODES.0, text));
+        return Err(Refusal::new(Errno::ESLURM_MAX_POWERED_NODES, text));
     }
     let extra = change.extra.as_deref().filter(|_| cluster.setting_details().has_extra_constraints);
     if extra.is_some_and(|text| !text.is_empty() && flurm_model::NodeExtra::parse(text).is_none()) {
         let text = "with extra_constraints, Extra must be JSON";
-        return Err(Refused::because(flurm_wire::Errno::ESLURM_INVALID_EXTRA.0, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_EXTRA, text));
     }
     let paired = |list: &Option<String>, key, shared| per_node(list, names.len(), key, shared);
     let addresses = paired(&change.node_addr, "NodeAddr", false)?;
@@ -57,15 +56,15 @@ pub(crate) fn answer(rpc: Rpc<'_>, change: &UpdateNode) -> Result<Action, Refuse
 }
 
 /// Refuses power states without power saving, and `ALLOCATED` for a node without jobs.
-fn check_state(state: u32, names: &[NodeName], cluster: &Cluster) -> Result<(), Refused> {
+fn check_state(state: u32, names: &[NodeName], cluster: &Cluster) -> Result<(), Refusal> {
     let is_power = state != NO_VAL && state & (node_state::POWER_UP | node_state::POWER_DOWN) != 0;
     if is_power && !cluster.settings().power.saves {
         let text = "power saving needs SuspendProgram and ResumeProgram".to_owned();
-        return Err(Refused::because(flurm_wire::Errno::ESLURM_INVALID_POWER_ACTION.0, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_POWER_ACTION, text));
     }
     let is_idle = |name: &NodeName| cluster.jobs_on(name).next().is_none();
     if state == node_state::MIXED || state == node_state::ALLOCATED && names.iter().any(is_idle) {
-        return Err(Errno::InvalidNodeState.into());
+        return Err(Errno::ESLURM_INVALID_NODE_STATE.into());
     }
     Ok(())
 }
@@ -76,12 +75,12 @@ fn per_node(
     count: usize,
     key: &str,
     shared: bool,
-) -> Result<Vec<String>, Refused> {
+) -> Result<Vec<String>, Refusal> {
     let Some(text) = list else { return Ok(Vec::new()) };
     if shared && text.is_empty() {
         return Ok(vec![String::new(); count]);
     }
-    let invalid = |cause: String| Refused::because(Errno::InvalidNodeName.number(), cause);
+    let invalid = |cause: String| Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, cause);
     let values =
         Hostlist::parse(text).map_err(|error| invalid(format!("{key}={text}: {error}")))?;
     match values.len() {
@@ -94,7 +93,7 @@ fn per_node(
 }
 
 /// Returns the changes that are the same for every node.
-fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
+fn changes(change: &UpdateNode) -> Result<NodeChanges, Refusal> {
     let requested = |value: &Option<String>| value.as_ref().is_some_and(|text| !text.is_empty());
     let unsupported = [
         (requested(&change.power_action_name), "PowerAction"),
@@ -103,7 +102,7 @@ fn changes(change: &UpdateNode) -> Result<NodeChanges, Refused> {
     for (requested, key) in unsupported {
         if requested {
             let text = format!("{key} is not supported by this controller");
-            return Err(Refused::because(Errno::NotSupported.number(), text));
+            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
         }
     }
     let split = |list: &String| {
@@ -137,7 +136,7 @@ pub(crate) fn binding(bits: u32) -> Option<u32> {
     (bits != 0).then_some(if bits & OFF == 0 { bits } else { 0 })
 }
 
-fn state(value: u32) -> Result<Option<NodeStateChange>, Refused> {
+fn state(value: u32) -> Result<Option<NodeStateChange>, Refusal> {
     if value == NO_VAL {
         return Ok(None);
     }
@@ -168,7 +167,7 @@ fn state(value: u32) -> Result<Option<NodeStateChange>, Refused> {
         node_state::FUTURE if value == node_state::FUTURE => Ok(Some(NodeStateChange::Future)),
         _ => {
             let text = format!("node state {value:#x} cannot be set on this controller");
-            Err(Refused::because(Errno::InvalidNodeState.number(), text))
+            Err(Refusal::new(Errno::ESLURM_INVALID_NODE_STATE, text))
         }
     }
 }

@@ -12,10 +12,9 @@ pub(crate) mod values;
 #[cfg(test)]
 pub(crate) mod variables;
 
+use flurm_model::Refusal;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, NO_VAL16, Text};
-
-use crate::refused::Refused;
 
 /// Support status of an option.
 #[derive(Clone, Copy, Debug)]
@@ -62,12 +61,12 @@ pub(crate) struct Row {
 }
 
 /// Refuses a submission with the first unsupported option that it uses, in table order.
-pub(crate) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refused> {
+pub(crate) fn refuse_unsupported(desc: &JobDesc) -> Result<(), Refusal> {
     for row in crate::options::table::ROWS {
         let Effect::Refused(rule) = row.effect else { continue };
         if (rule.is_used)(desc) {
             let text = format!("--{}: not supported by this controller", row.names.join(", --"));
-            return Err(Refused::because(rule.errno.0, text));
+            return Err(Refusal::new(rule.errno, text));
         }
     }
     values::refuse_unsupported(desc)

@@ -5,11 +5,10 @@ use std::net::IpAddr;
 use flurm_access::Level;
 use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_base::slurm::EAGAIN;
+use flurm_model::Refusal;
 use flurm_wire::{Errno, Message, Release, names};
 
 use super::QueueLimits;
-use crate::Refused;
 
 /// Most credentials from one address that are verified at a time.
 static ADDRESS_SLOTS: Knob<usize> = Knob::new("ctld.overload.address_slots", 64, 8, 64);
@@ -157,10 +156,10 @@ pub fn is_backoff_supported(release: Release) -> bool {
 /// its sbatch, salloc and srun retry a submission or a step on `EAGAIN`.
 pub fn back_off(release: Release) -> Message {
     let refused = match is_backoff_supported(release) {
-        true => Refused::plain(Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF.0),
-        false => Refused::because(EAGAIN, "too many requests from this user; try again later"),
+        true => Refusal::from(Errno::SLURMCTLD_COMMUNICATIONS_BACKOFF),
+        false => Refusal::new(Errno::EAGAIN, "too many requests from this user; try again later"),
     };
-    refused.message()
+    refused.into()
 }
 
 /// Whether the sender repeats a request that is answered with [`back_off`].

@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use flurm_base::Span;
-use flurm_model::{Cluster, Errno, Operation};
+use flurm_model::{Cluster, Errno, Operation, Refusal};
 use flurm_wire::Message;
 
 use crate::Action;
 use crate::job::cron;
-use crate::refused::Refused;
 
 /// The allowance for each job of `MaxJobCount`.
 const BYTES_PER_JOB: u64 = 4 << 10;
@@ -62,8 +61,8 @@ impl RecordCharge {
             self.bytes.div_ceil(1024),
             self.capacity >> 20
         );
-        let refused = Refused::because(Errno::AccountingPolicy.number(), text);
-        if self.is_crontab { cron::refused((0, 0), &refused) } else { refused.message() }
+        let refused = Refusal::new(Errno::ESLURM_ACCOUNTING_POLICY, text);
+        if self.is_crontab { cron::refused((0, 0), &refused) } else { refused.into() }
     }
 }
 

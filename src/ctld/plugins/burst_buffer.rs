@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flurm_base::JobId;
 use flurm_conf::BurstConf;
-use flurm_model::{BurstPool, BurstRules, BurstStage, Errno, Job, JobSpec, Settings};
+use flurm_model::{BurstPool, BurstRules, BurstStage, Errno, Job, JobSpec, Refusal, Settings};
 use flurm_wire::records::{
     BurstBuffer, BurstBufferInfo, BurstBufferInfoMsg, BurstBufferPool, JobDesc,
 };
@@ -14,7 +14,6 @@ use flurm_wire::{Message, NO_VAL, UnixTime};
 use crate::access::identity::Identity;
 use crate::access::visibility::Visibility;
 use crate::job::submit::text;
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
 /// Converts burst_buffer.conf. The host adds the pools from `slurm_bb_pools`.
@@ -59,14 +58,14 @@ pub(crate) fn parse_request(
     desc: &JobDesc,
     spec: &mut JobSpec,
     settings: &Settings,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let option = text(&desc.burst_buffer);
     let Some(rules) = &settings.burst else {
         return match option {
             None => Ok(()),
             Some(_) => {
                 let text = "--bb: BurstBufferType is not configured";
-                Err(Refused::because(Errno::NotSupported.number(), text))
+                Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text))
             }
         };
     };
@@ -77,7 +76,7 @@ pub(crate) fn parse_request(
     let lines = option.lines().chain(head).filter(|line| line.starts_with(&directive));
     let lines: Vec<&str> = lines.collect();
     if lines.is_empty() && !option.is_empty() {
-        return Err(Refused::plain(INVALID_REQUEST));
+        return Err(Refusal::from(INVALID_REQUEST));
     }
     if !lines.is_empty() {
         check_user(spec, rules)?;
@@ -87,7 +86,7 @@ pub(crate) fn parse_request(
 }
 
 /// Checks that the job's owner may use burst buffers (`bb_p_job_validate`).
-fn check_user(spec: &JobSpec, rules: &BurstRules) -> Result<(), Refused> {
+fn check_user(spec: &JobSpec, rules: &BurstRules) -> Result<(), Refusal> {
     let number = spec.uid.to_string();
     let named = |list: &[String]| {
         list.iter().any(|name| *name == number || Some(name) == spec.user_name.as_ref())
@@ -100,15 +99,14 @@ fn check_user(spec: &JobSpec, rules: &BurstRules) -> Result<(), Refused> {
         () if named(&rules.deny_users) => "User found in DenyUsers",
         () => return Ok(()),
     };
-    Err(Refused::because(Errno::BurstBufferPermission.number(), refusal))
+    Err(Refusal::new(Errno::ESLURM_BURST_BUFFER_PERMISSION, refusal))
 }
 
-/// ESLURM_INVALID_BURST_BUFFER_REQUEST.
-const INVALID_REQUEST: u32 = 2094;
+const INVALID_REQUEST: Errno = Errno::ESLURM_INVALID_BURST_BUFFER_REQUEST;
 
 /// Builds the reply for a submission that `slurm_bb_job_process` refused.
 pub fn burst_refused(text: &str) -> Message {
-    Refused::because(INVALID_REQUEST, format!("burst_buffer/lua: {text}")).message()
+    Refusal::new(INVALID_REQUEST, format!("burst_buffer/lua: {text}")).into()
 }
 
 /// Pools as `slurm_bb_pools` names them: `{"pools":[{"id":"a","quantity":10,"granularity":1}]}`.

@@ -1,6 +1,6 @@
 //! `JobSubmitPlugins`: the requests that they apply to, and the built-in plugins.
 
-use flurm_model::{Memory, PartitionConf, PartitionState};
+use flurm_model::{Memory, PartitionConf, PartitionState, Refusal};
 use flurm_wire::messages::RcMsg;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, INFINITE, Message, NO_VAL};
@@ -8,7 +8,6 @@ use flurm_wire::{Errno, INFINITE, Message, NO_VAL};
 use crate::access;
 use crate::access::identity::Identity;
 use crate::job::submit::{memory, owner_uid};
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
 /// One of `JobSubmitPlugins`.
@@ -69,15 +68,15 @@ impl SiteRule {
         desc: &mut JobDesc,
         context: &SubmitContext<'_>,
         view: &ViewContext<'_>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Refusal> {
         let is_new = !context.changes;
         match self {
             Self::Lua | Self::Logging => Ok(()),
             Self::RequireTimeLimit if is_new && desc.time_limit == NO_VAL => {
-                Err(Refused::plain(Errno::ESLURM_MISSING_TIME_LIMIT.0))
+                Err(Refusal::from(Errno::ESLURM_MISSING_TIME_LIMIT))
             }
             Self::RequireTimeLimit if desc.time_limit == INFINITE => {
-                Err(Refused::plain(Errno::ESLURM_INVALID_TIME_LIMIT.0))
+                Err(Refusal::from(Errno::ESLURM_INVALID_TIME_LIMIT))
             }
             Self::AllPartitions | Self::Partition if is_new && desc.partition.is_none() => {
                 desc.partition =

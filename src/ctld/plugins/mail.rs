@@ -196,7 +196,7 @@ mod tests {
         let text =
             "ClusterName=c\nSlurmctldHost=c\nNodeName=n1\nPartitionName=p Nodes=n1 Default=YES\n";
         let conf = flurm_conf::parse(&|_: &str| Ok(text.to_owned()), "slurm.conf").unwrap();
-        let (mut cluster, at) = (crate::test_support::new_cluster(), Time(1));
+        let (mut cluster, at) = (crate::test_support::new_cluster(), Time::from_micros(1));
         cluster.apply(&Operation::configure(Box::new(crate::cluster_config(&conf, 0))).at(at));
         let refused = ["-v", "a,-v", "a\t-v", "|true", "/file", "+folder", "a,|b", "a b", "*", "é"];
         for recipient in refused.into_iter().chain(["a-b+c@d_e.f,g!h%i:j"]) {

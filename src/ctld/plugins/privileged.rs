@@ -3,7 +3,7 @@
 //! [`check_before_plugins`] refuses a user's own values, so that a script cannot pass them on.
 //! [`PrivilegedFields`] then carries the script's values past the permission checks.
 
-use flurm_model::{Actor, Command, JobChanges, JobSpec, Operation, TaskAct};
+use flurm_model::{Actor, Command, JobChanges, JobSpec, Operation, Refusal, TaskAct};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, INFINITE, NO_VAL, NO_VAL16};
 
@@ -11,7 +11,6 @@ use crate::access::identity::Level;
 use crate::job::submit::{NICE_OFFSET, flag, named_id, number};
 use crate::plugins::job_submit::SubmitContext;
 use crate::plugins::script_call::ScriptResult;
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
 /// slurm.h, `JOB_SHARED_NONE`.
@@ -26,7 +25,7 @@ pub fn check_before_plugins(
     desc: &mut JobDesc,
     context: &SubmitContext<'_>,
     view: &ViewContext<'_>,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let caller = context.identity;
     let level = caller.level(view.cluster.settings());
     let is_new = !context.changes;
@@ -46,10 +45,10 @@ pub fn check_before_plugins(
         (desc.admin_comment.is_some(), Level::Administrator, denied),
     ];
     if let Some((.., errno)) = rules.iter().find(|(is_set, needed, _)| *is_set && level < *needed) {
-        return Err(Refused::plain(errno.0));
+        return Err(Refusal::from(*errno));
     }
     if is_new && flag(desc.reboot) == Some(true) && level < Level::Administrator {
-        return Err(Refused::because(denied.0, "rebooting of nodes is only allowed for admins"));
+        return Err(Refusal::new(denied, "rebooting of nodes is only allowed for admins"));
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use flurm_model::Refusal;
 use flurm_wire::records::JobDesc;
 use flurm_wire::{NO_VAL, Text};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,6 @@ use crate::plugins::job_submit::SubmitContext;
 use crate::plugins::script_fields::{read, set};
 use crate::plugins::script_records::{association_fields, job_fields, partition_fields};
 use crate::plugins::script_value::{Fields, put};
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
 /// Input of one job_submit/lua call.
@@ -169,7 +169,7 @@ pub fn script_call(
 ///
 /// # Errors
 /// The script refused the request.
-pub fn apply_script_result(desc: &mut JobDesc, result: &ScriptResult) -> Result<(), Refused> {
+pub fn apply_script_result(desc: &mut JobDesc, result: &ScriptResult) -> Result<(), Refusal> {
     for (name, value) in &result.changed {
         set(desc, name, value);
     }
@@ -182,12 +182,12 @@ pub fn apply_script_result(desc: &mut JobDesc, result: &ScriptResult) -> Result<
         }
     }
     if result.errno != 0 {
-        return Err(Refused::plain(result.errno));
+        return Err(Refusal::from(flurm_wire::Errno(result.errno)));
     }
     if matches!(result.changed.get("selinux_context"), Some(super::script_value::LuaValue::Text(it)) if !it.is_empty())
     {
         let text = "job_submit/lua sets selinux_context, which FLURM cannot apply to tasks";
-        return Err(Refused::because(flurm_wire::Errno::ESLURM_NOT_SUPPORTED.0, text));
+        return Err(Refusal::new(flurm_wire::Errno::ESLURM_NOT_SUPPORTED, text));
     }
     Ok(())
 }

@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use flurm_base::{Span, Time};
+use flurm_model::Refusal;
 use flurm_wire::Errno;
-
-use crate::refused::Refused;
 
 /// The allowance is restored in this many steps an hour, as in Slurm.
 const STEPS: u64 = 10;
@@ -26,7 +25,7 @@ impl SubmitThrottle {
     ///
     /// # Errors
     /// The user has reached the limit.
-    pub fn admit(&mut self, uid: u32, per_hour: u64, now: Time) -> Result<(), Refused> {
+    pub fn admit(&mut self, uid: u32, per_hour: u64, now: Time) -> Result<(), Refusal> {
         if per_hour == 0 {
             return Ok(());
         }
@@ -43,7 +42,7 @@ impl SubmitThrottle {
         if *used + STEPS > per_hour.saturating_mul(STEPS) {
             // Slurm's text, for which scripts may look.
             let text = "Reached jobs per hour limit";
-            return Err(Refused::because(Errno::ESLURM_ACCOUNTING_POLICY.0, text));
+            return Err(Refusal::new(Errno::ESLURM_ACCOUNTING_POLICY, text));
         }
         *used += STEPS;
         Ok(())

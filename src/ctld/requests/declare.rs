@@ -91,7 +91,7 @@ macro_rules! requests {
             }
         }
 
-        pub(super) fn check_size(message: &Message, $cluster: &Cluster) -> Result<(), Refused> {
+        pub(super) fn check_size(message: &Message, $cluster: &Cluster) -> Result<(), Refusal> {
             match message {
                 $(Message::$variant $(($msg))? => { $(let _ = $msg;)? $size })*
                 _ => Ok(()),
@@ -103,7 +103,7 @@ macro_rules! requests {
             $request: &Request<'_>,
             $cluster: &Cluster,
             $now: Time,
-        ) -> Result<Action, Refused> {
+        ) -> Result<Action, Refusal> {
             let ($caller, $visibility) = ($request.identity, Visibility::of($request, $cluster));
             let $rpc = Rpc { request: $request, caller: $caller, cluster: $cluster, now: $now };
             let $view = || ViewContext::new($cluster, $now).read_by($request.release);

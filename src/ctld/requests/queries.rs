@@ -1,7 +1,7 @@
 //! Handlers of the queries for jobs, nodes, partitions and licenses.
 
 use flurm_base::Time;
-use flurm_model::Cluster;
+use flurm_model::{Cluster, Refusal};
 use flurm_wire::messages::{JobAllocInfo, JobStateRequest, JobStateResponse};
 use flurm_wire::records::{JobInfo, JobInfoMsg, NodeInfoMsg, PartitionInfoMsg};
 use flurm_wire::{Errno, Message, UnixTime};
@@ -10,16 +10,15 @@ use crate::access::visibility::Visibility;
 use crate::action::Action;
 use crate::job::remote::for_client_of;
 use crate::listing::select;
-use crate::refused::Refused;
 use crate::request::Request;
 use crate::view::context::ViewContext;
 
 /// Fails with `SLURM_NO_CHANGE_IN_DATA` if the client's copy is current. Wire times are whole
 /// seconds, so only a change in an earlier second counts as seen. Controllers use
 /// [`crate::listing::Freshness`] for the listings that it covers.
-fn unless_unchanged(seen: UnixTime, updated: Time) -> Result<(), Refused> {
+fn unless_unchanged(seen: UnixTime, updated: Time) -> Result<(), Refusal> {
     if seen.0 != 0 && updated.secs() < seen.0 {
-        return Err(Refused::plain(Errno::SLURM_NO_CHANGE_IN_DATA.0));
+        return Err(Refusal::from(Errno::SLURM_NO_CHANGE_IN_DATA));
     }
     Ok(())
 }
@@ -28,12 +27,12 @@ pub(super) fn changed_jobs<'a>(
     request: &Request<'a>,
     seen: UnixTime,
     view: ViewContext<'a>,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     unless_unchanged(seen, view.cluster.updated().jobs)?;
     jobs(request, view)
 }
 
-pub(super) fn jobs<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Action, Refused> {
+pub(super) fn jobs<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Action, Refusal> {
     let view = view.with_estimates(request.estimates);
     let visibility = Visibility::of(request, view.cluster);
     let (jobs, show_flags) = select::jobs(request.message, view.cluster, visibility)?;
@@ -65,13 +64,13 @@ pub(super) fn changed_nodes<'a>(
     request: &Request<'a>,
     seen: UnixTime,
     view: ViewContext<'a>,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     Visibility::of(request, view.cluster).nodes()?;
     unless_unchanged(seen, view.cluster.updated().nodes)?;
     nodes(request, view)
 }
 
-pub(super) fn nodes<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Action, Refused> {
+pub(super) fn nodes<'a>(request: &Request<'a>, view: ViewContext<'a>) -> Result<Action, Refusal> {
     let view = view.with_estimates(request.estimates);
     let visibility = Visibility::of(request, view.cluster);
     let nodes = select::nodes(request.message, &view, visibility)?.collect();
@@ -84,7 +83,7 @@ pub(super) fn partitions(
     visibility: Visibility<'_>,
     seen: UnixTime,
     show_flags: u16,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     visibility.partitions()?;
     unless_unchanged(seen, view.cluster.updated().partitions)?;
     let partitions = select::partitions(view.cluster, visibility, show_flags)?;
@@ -93,7 +92,7 @@ pub(super) fn partitions(
     Ok(Action::Reply(Message::ResponsePartitionInfo(listed)))
 }
 
-pub(super) fn licenses(view: &ViewContext<'_>, seen: UnixTime) -> Result<Action, Refused> {
+pub(super) fn licenses(view: &ViewContext<'_>, seen: UnixTime) -> Result<Action, Refusal> {
     let updated = view.cluster.updated();
     unless_unchanged(seen, updated.jobs.max(updated.config))?;
     Ok(Action::Reply(view.licenses()))

@@ -7,7 +7,7 @@ use std::ops::Deref;
 
 use flurm_base::RequestKey;
 use flurm_base::hostlist::{HOSTS_MAX, Hostlist};
-use flurm_model::{COMPONENTS_MAX, Cluster, Dependencies, GresRequest, Settings};
+use flurm_model::{COMPONENTS_MAX, Cluster, Dependencies, GresRequest, Refusal, Settings};
 use flurm_wire::messages::PriorityFactorsRequest;
 use flurm_wire::records::{JobDesc, StepCreate, UpdateNode, UpdatePartition, UpdateReservation};
 use flurm_wire::{Errno, INFINITE, List, Message, NO_VAL, NO_VAL64, Text, UnixTime};
@@ -17,7 +17,6 @@ use crate::job::admission::is_accepted;
 use crate::job::submit::MEM_PER_CPU;
 use crate::job::{cron, update};
 use crate::plugins::mail::is_address_list;
-use crate::refused::Refused;
 
 /// An inclusive upper bound, with its unit and the error for a request that exceeds it.
 #[derive(Clone, Copy, Debug)]
@@ -76,7 +75,7 @@ const NAMES: Bound = Bound { most: 1 << 16, unit: "entries", errno: Errno::ESLUR
 const DEPENDENCY_WORK: Bound =
     Bound { most: 5_000_000, unit: "conditions", errno: Errno::ESLURM_DEPENDENCY };
 
-type Checked = Result<(), Refused>;
+type Checked = Result<(), Refusal>;
 
 impl Bound {
     fn or_configured(self, most: Option<u64>) -> Self {
@@ -88,10 +87,7 @@ impl Bound {
             return Ok(());
         }
         let Self { most, unit, errno } = self;
-        Err(Refused::because(
-            errno.0,
-            format!("{field}: {value} {unit} exceed the limit of {most}"),
-        ))
+        Err(Refusal::new(errno, format!("{field}: {value} {unit} exceed the limit of {most}")))
     }
 
     pub(super) fn count(self, field: &str, count: usize) -> Checked {
@@ -129,7 +125,7 @@ pub fn exceeded_limit(
     let refused = check_size(message, cluster).err().filter(|_| !is_accepted(key, cluster))?;
     Some(match message {
         Message::RequestUpdateCrontab(_) => cron::refused((0, 0), &refused),
-        _ => refused.message(),
+        _ => refused.into(),
     })
 }
 
@@ -201,7 +197,7 @@ fn job_texts(desc: &JobDesc, settings: &Settings) -> Checked {
     if !desc.mail_user.as_deref().is_none_or(is_address_list) {
         let text = "--mail-user takes addresses, separated by commas. Each begins with a letter or \
                     digit, and has only those and !%+-.:@_";
-        return Err(Refused::because(Errno::ESLURM_INVALID_MAIL_USER.0, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_MAIL_USER, text));
     }
     texts!(PATH, desc: container std_err std_in std_out work_dir x11_target);
     texts!(ARRAY, desc: array_inx);
@@ -246,7 +242,7 @@ fn memory(value: u64) -> Checked {
 fn time(field: &str, time: UnixTime) -> Checked {
     // Local midnight of 1970-01-01 can precede the epoch.
     if time.0 < -DAY_S {
-        return Err(Refused::because(TIME.errno.0, format!("{field}: the time is before 1970")));
+        return Err(Refusal::new(TIME.errno, format!("{field}: the time is before 1970")));
     }
     TIME.check(field, time.0.max(0).unsigned_abs())
 }
@@ -379,9 +375,7 @@ mod tests {
     use super::*;
 
     fn errno(message: &Message) -> Option<Errno> {
-        check_size(message, &crate::test_support::new_cluster())
-            .err()
-            .map(|refused| Errno(refused.errno))
+        check_size(message, &crate::test_support::new_cluster()).err().map(|refused| refused.errno)
     }
 
     fn of_job(change: impl FnOnce(&mut JobDesc)) -> Option<Errno> {

@@ -1,7 +1,7 @@
 //! One row for each request that a controller serves. The [parent module](super) explains the columns.
 
 use flurm_base::{JobId, Time};
-use flurm_model::{Cluster, Overridable};
+use flurm_model::{Cluster, Overridable, Refusal};
 use flurm_wire::records::FrontEndInfoMsg;
 use flurm_wire::{Message, StepId};
 
@@ -21,7 +21,6 @@ use crate::job::{
 };
 use crate::launch::prepare;
 use crate::lookups::Needs;
-use crate::refused::Refused;
 use crate::request::{Request, Rpc};
 use crate::view::context::ViewContext;
 use crate::{federation, node};

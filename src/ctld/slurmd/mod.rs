@@ -8,10 +8,8 @@ mod reports;
 #[cfg(test)]
 mod tests;
 
-use flurm_model::{Cluster, Job, Node, NodeName};
+use flurm_model::{Cluster, Job, Node, NodeName, Refusal};
 use flurm_wire::{Errno, Release};
-
-use crate::refused::Refused;
 
 pub use orders::{LaunchGate, adapt_reply, adapt_request, is_one_way, may_be_starting};
 pub use reports::{CONFIRMATION_MAX, awaits_confirmation, with_attempts};
@@ -50,7 +48,7 @@ fn accepts(slurmd: Release, client: Release) -> bool {
 
 /// Refuses a step whose srun could not talk to a slurmd of the job. slurmd would close the
 /// connection without a reason.
-pub(crate) fn check_client(cluster: &Cluster, job: &Job, version: u16) -> Result<(), Refused> {
+pub(crate) fn check_client(cluster: &Cluster, job: &Job, version: u16) -> Result<(), Refusal> {
     let client = Release::from_version(version).unwrap_or(Release::NEWEST);
     for share in job.allocation.iter().flat_map(|all| &all.shares) {
         let node = &share.node;
@@ -58,7 +56,7 @@ pub(crate) fn check_client(cluster: &Cluster, job: &Job, version: u16) -> Result
             let text = format!(
                 "srun {client} cannot launch tasks on {node}, which runs slurmd {own}; use srun {own}"
             );
-            return Err(Refused::because(Errno::SLURM_PROTOCOL_VERSION_ERROR.0, text));
+            return Err(Refusal::new(Errno::SLURM_PROTOCOL_VERSION_ERROR, text));
         }
     }
     Ok(())

@@ -3,7 +3,7 @@
 use flurm_base::slurm::signal::{SIG_TIME_LIMIT, SIGKILL};
 use flurm_base::{Span, Time};
 use flurm_model::{Job, NodeAllocation, NodeName, Settings, prolog_flags};
-use flurm_wire::messages::{ReturnCode, SignalTasks, kill_flags};
+use flurm_wire::messages::{SignalTasks, kill_flags};
 use flurm_wire::records::{CredentialBody, GresJobState, GresPrep, GresPrepNodes, KillJob};
 use flurm_wire::{BATCH_STEP, Errno, JobRef, List, Message, NO_VAL, StepId, UnixTime};
 
@@ -11,8 +11,6 @@ use crate::launch::prepare::UnsignedPrepare;
 use crate::launch::{UnsignedLaunch, user_spank_environment};
 use crate::view::context::{ViewContext, ordered_hosts};
 
-/// `EAGAIN`.
-const TRY_AGAIN: Errno = Errno(11);
 /// How long after a job's cleanup a repeated termination may have been sent.
 const TERMINATION_DELAY_MAX: Span = Span::secs(30);
 
@@ -151,8 +149,8 @@ pub fn adapt_reply(request: &Message, reply: Message) -> Message {
     let errno = match Errno(code.return_code) {
         Errno::ESLURM_INVALID_JOB_ID if tasks.signal == SIGKILL => Errno::ESLURMD_STEP_NOTRUNNING,
         // The prolog is still running.
-        Errno::ESLURM_TRANSITION_STATE_NO_UPDATE => TRY_AGAIN,
+        Errno::ESLURM_TRANSITION_STATE_NO_UPDATE => Errno::EAGAIN,
         other => other,
     };
-    Message::ResponseSlurmRc(ReturnCode { return_code: errno.0 })
+    Message::from(errno)
 }

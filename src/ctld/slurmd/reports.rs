@@ -1,10 +1,10 @@
 //! Reports from slurmd, which carry no attempt before 25.11 and signal failures in their own way.
 
-use flurm_base::slurm::{EAGAIN, job_state};
+use flurm_base::slurm::job_state;
 use flurm_base::{AttemptId, JobId, Span, Time};
 use flurm_model::{
     Actor, Cluster, Command, Job, JobBase, Launch, Node, NodeAllocationState, NodeChanges,
-    NodeFlags, NodeStateChange, Operation, RequeueFlags, TaskAct,
+    NodeFlags, NodeStateChange, Operation, Refusal, RequeueFlags, TaskAct,
 };
 use flurm_wire::messages::Requeue;
 use flurm_wire::records::NodeRegistration;
@@ -13,7 +13,6 @@ use flurm_wire::{BATCH_STEP, Errno, Message, Release, StepId};
 use crate::access::job::modifiable_target;
 use crate::action::Action;
 use crate::job::target::Target;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc, code};
 use crate::slurmd::{is_among, release_in, release_of};
 
@@ -188,7 +187,7 @@ fn refuse_other_daemon(
             return Some(Action::Propose(drain(cluster, node, reason, now), ReplyKind::Again));
         }
     }
-    must_wait.then(|| Action::Reply(code(EAGAIN)))
+    must_wait.then(|| Action::Reply(Errno::EAGAIN.into()))
 }
 
 /// Whether a job runs on the node, with a script or step that started after `boot`.
@@ -233,7 +232,7 @@ pub fn awaits_confirmation(message: &Message, cluster: &Cluster, now: Time) -> b
 
 /// Handles the requeue request with which slurmd reports a failed launch. It succeeds if the
 /// attempt has already ended, because a refusal makes slurmd cancel the job.
-pub(crate) fn launch_failed(rpc: Rpc<'_>, id: StepId) -> Result<Action, Refused> {
+pub(crate) fn launch_failed(rpc: Rpc<'_>, id: StepId) -> Result<Action, Refusal> {
     let Rpc { caller, cluster, now, .. } = rpc;
     let is_current = |job: &&Job| id.sluid == 0 || id.sluid == job.attempt.0 || job.het.is_some();
     let runs = |job: &&Job| matches!(job.base, JobBase::Running | JobBase::Suspended);

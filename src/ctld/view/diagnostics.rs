@@ -288,10 +288,10 @@ mod tests {
     #[test]
     fn users_beyond_the_bound_are_counted_by_message_only() {
         let mut counts = Diagnostics::default();
-        counts.begin(Time(0));
+        counts.begin(Time::EPOCH);
         let all = u32::try_from(USERS_MAX).unwrap() + 5;
         (0..all).for_each(|uid| counts.message(1, uid, Span(0)));
-        let stats = counts.answer(&crate::test_support::new_cluster(), Time(0));
+        let stats = counts.answer(&crate::test_support::new_cluster(), Time::EPOCH);
         assert_eq!((stats.rpc_user_size, stats.rpc_type_cnt), (all - 5, vec![all]));
     }
 }

@@ -199,7 +199,7 @@ impl ViewContext<'_> {
     pub fn reason_description(&self, job: &Job) -> Option<String> {
         let is_current =
             !job.reason_text.is_empty() && self.listed_reason(job) == job.shown_reason();
-        let stored = is_current.then(|| job.reason_text.clone());
+        let stored = is_current.then(|| job.reason_text.to_string());
         let desc = stored
             .or_else(|| self.cluster.access_text(job))
             .or_else(|| self.nodes_rebooting(job))

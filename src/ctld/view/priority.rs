@@ -69,7 +69,7 @@ impl ViewContext<'_> {
     }
 
     fn partitions_by_tier(&self, job: &Job) -> Vec<PartitionName> {
-        let mut names = job.partitions.clone();
+        let mut names = job.partitions.to_vec();
         crate::job::choices::sort_by_tier(&mut names, self.cluster);
         names
     }

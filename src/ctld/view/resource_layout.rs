@@ -1,20 +1,19 @@
 //! `scontrol show resources`: what a running job has on each node.
 
 use flurm_base::Hostlist;
-use flurm_model::{CoreMap, Errno, GresHeld, JobBase, NodeAllocation};
+use flurm_model::{CoreMap, Errno, GresHeld, JobBase, NodeAllocation, Refusal};
 use flurm_wire::messages::{NodeGres, NodeResources, ResourceLayout};
 use flurm_wire::{Bits, Message, NO_VAL};
 
 use crate::access::identity::Identity;
 use crate::access::job::owned_job;
-use crate::refused::Refused;
 use crate::view::context::ViewContext;
 
 impl ViewContext<'_> {
-    pub(crate) fn resource_layout(&self, caller: Identity, id: u32) -> Result<Message, Refused> {
+    pub(crate) fn resource_layout(&self, caller: Identity, id: u32) -> Result<Message, Refusal> {
         let job = owned_job(caller, self.cluster, id)?;
         let allocation = job.allocation.as_ref().filter(|_| job.base == JobBase::Running);
-        let allocation = allocation.ok_or(Errno::JobNotRunning)?;
+        let allocation = allocation.ok_or(Errno::ESLURM_JOB_NOT_RUNNING)?;
         let channels = job
             .imex_channels()
             .map(|(id, nodes)| (id, nodes.and_then(|it| Hostlist::parse(it).ok())));

@@ -79,7 +79,7 @@ impl ViewContext<'_> {
             .partition(job.last_tried().0)
             .filter(|_| job.reason == Reason::RequiredNodeNotAvailable);
         match partition.is_some_and(|partition| self.awaits_maintenance(job, &partition.conf)) {
-            true => crate::Refused::plain(Errno::ESLURM_RESERVATION_BUSY.0).message(),
+            true => Errno::ESLURM_RESERVATION_BUSY.into(),
             false => crate::immediate_refusal(job.reason),
         }
     }

@@ -15,8 +15,8 @@ const LINEAGE_COPIES: usize = 2;
 impl Catalog {
     /// Returns how much more is derived from this catalog than from `before`. Takes linear time.
     pub(crate) fn derived_growth(&self, before: &Self) -> usize {
-        let is_same = self.trees.written_since(&before.trees).is_empty()
-            && self.users.written_since(&before.users).is_empty();
+        let is_same = self.trees.written_since(&before.trees).next().is_none()
+            && self.users.written_since(&before.users).next().is_none();
         if is_same { 0 } else { self.derived_bytes().saturating_sub(before.derived_bytes()) }
     }
 

@@ -1,15 +1,11 @@
 //! Federations as controllers see them: which may join, and when they need an update.
 
-use flurm_wire::dbd::{self as wire, RegisterController, Update, Updated, update_kinds};
+use flurm_wire::dbd::{self as wire, Update, Updated, update_kinds};
 use flurm_wire::{DbdMessage, Errno, NO_VAL};
 
 use super::entities::Cluster;
 use super::{Catalog, present};
 use crate::Refusal;
-
-/// In the flags of a cluster's registration, above Slurm's: the controller is a `flurmctld` that can
-/// join a federation. The server sets it, and no reply shows it.
-pub const FEDERATING_CONTROLLER: u32 = 1 << 31;
 
 /// Returns whether a request changes a federation, or a cluster's membership, state or features.
 pub fn changes_federations(request: &DbdMessage) -> bool {
@@ -80,10 +76,10 @@ impl Catalog {
     pub(crate) fn check_registration(
         &self,
         cluster: &str,
-        request: &RegisterController,
+        can_federate: bool,
     ) -> Result<(), Refusal> {
         let member = self.clusters.get(cluster).filter(|it| !it.federation.is_empty());
-        match member.filter(|_| request.flags & FEDERATING_CONTROLLER == 0) {
+        match member.filter(|_| !can_federate) {
             Some(it) => {
                 let remedy = format!("run `sacctmgr modify cluster {cluster} set federation=`");
                 Err(foreign_controller(cluster, &it.federation, &remedy))

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use flurm_base::ArcMap;
 use flurm_wire::dbd::{
     AccountCond, AssocCond, ClusterCond, FederationCond, QosCond, ResourceCond, UserCond,
     WcKeyCond, assoc_flags,
@@ -10,7 +11,6 @@ use flurm_wire::{List, NO_VAL, NO_VAL16, Release, dbd::RES_FLAG_NOTSET};
 
 use super::entities::{Account, Association, Cluster, Qos, Resource, User, WcKey};
 use super::limits::Effective;
-use super::map::Map;
 use super::records::{DELETED, USERS_ARE_COORDINATORS, USERS_ARE_NOT_COORDINATORS, View};
 use super::tree::Tree;
 use super::{Catalog, user_key};
@@ -50,13 +50,13 @@ impl Wanted {
     }
 
     /// Returns the entries with the wanted keys in the order of SQL, without visiting others.
-    fn entries<'a, V: Clone>(&self, map: &'a Map<String, V>) -> Vec<(&'a str, &'a V)> {
-        let mut entries: Vec<(&String, &V)> = match self.is_all() {
-            true => map.iter().collect(),
-            false => self.0.iter().filter_map(|key| map.get_key_value(key)).collect(),
+    fn entries<'a, V: Clone>(&self, map: &'a ArcMap<String, V>) -> Vec<(&'a str, &'a V)> {
+        let mut entries: Vec<_> = match self.is_all() {
+            true => map.shared().iter().collect(),
+            false => self.0.iter().filter_map(|key| map.shared().entry(key)).collect(),
         };
         entries.sort_by_cached_key(|(name, _)| collated(name));
-        entries.into_iter().map(|(name, value)| (&**name, value)).collect()
+        entries.into_iter().map(|(name, value)| (&**name, &**value)).collect()
     }
 }
 

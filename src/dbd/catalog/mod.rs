@@ -8,7 +8,6 @@ mod federation;
 mod filter;
 mod import;
 mod limits;
-mod map;
 mod qos_order;
 mod query;
 mod records;
@@ -21,6 +20,7 @@ mod updates;
 
 use std::collections::BTreeSet;
 
+use flurm_base::ArcMap;
 use flurm_wire::dbd::{self as wire, RegisterController, Transaction};
 use flurm_wire::{DbdMessage, Errno};
 
@@ -28,9 +28,8 @@ pub use self::copy::{CopyState, Entities, Listed};
 use self::entities::{
     Account, Association, Cluster, Header, Level, Qos, ROOT, Resource, Tres, User,
 };
-pub use self::federation::{FEDERATING_CONTROLLER, changes_federations};
+pub use self::federation::changes_federations;
 use self::limits::Effective;
-use self::map::Map;
 pub(crate) use self::stored::TABLES;
 use self::tree::Tree;
 use crate::{Context, Refusal};
@@ -55,13 +54,13 @@ const NORMAL: &str = "normal";
 pub struct Catalog {
     version: u64,
     header: Header,
-    clusters: Map<String, Cluster>,
-    trees: Map<String, Tree>,
-    accounts: Map<String, Account>,
-    users: Map<String, User>,
-    qos: Map<u32, Qos>,
-    resources: Map<u32, Resource>,
-    tres: Map<u32, Tres>,
+    clusters: ArcMap<String, Cluster>,
+    trees: ArcMap<String, Tree>,
+    accounts: ArcMap<String, Account>,
+    users: ArcMap<String, User>,
+    qos: ArcMap<u32, Qos>,
+    resources: ArcMap<u32, Resource>,
+    tres: ArcMap<u32, Tres>,
 }
 
 /// The result of [`Catalog::change`].
@@ -98,18 +97,23 @@ fn user_key(cx: &Context<'_>, name: &str) -> String {
     if cx.settings.preserve_user_case { name.to_owned() } else { name.to_ascii_lowercase() }
 }
 
+/// Entities are never removed from a map, so no ID is used twice.
+fn next_id<V: Clone>(map: &ArcMap<u32, V>) -> u32 {
+    map.keys().next_back().map_or(1, |id| id.saturating_add(1))
+}
+
 impl Catalog {
     fn empty() -> Self {
         Self {
             version: 0,
             header: Header::default(),
-            clusters: Map::default(),
-            trees: Map::default(),
-            accounts: Map::default(),
-            users: Map::default(),
-            qos: Map::default(),
-            resources: Map::default(),
-            tres: Map::default(),
+            clusters: ArcMap::default(),
+            trees: ArcMap::default(),
+            accounts: ArcMap::default(),
+            users: ArcMap::default(),
+            qos: ArcMap::default(),
+            resources: ArcMap::default(),
+            tres: ArcMap::default(),
         }
     }
 
@@ -248,7 +252,13 @@ impl Catalog {
     }
 
     /// Records the controller of the caller's cluster, and adds the cluster if it is unknown.
-    pub fn register(&mut self, cx: &Context<'_>, host: &str, request: &RegisterController) {
+    pub fn register(
+        &mut self,
+        cx: &Context<'_>,
+        host: &str,
+        request: &RegisterController,
+        can_federate: bool,
+    ) {
         let name = &cx.caller.cluster;
         self.add_cluster(cx, name, u16::try_from(request.cluster_id).unwrap_or(0));
         if let Some(cluster) = self.clusters.get_mut(name) {
@@ -256,8 +266,8 @@ impl Catalog {
             cluster.control_port = request.port;
             cluster.rpc_version = cx.caller.version;
             cluster.dimensions = request.dimensions;
-            cluster.flags = request.flags & !FEDERATING_CONTROLLER;
-            cluster.can_federate = request.flags & FEDERATING_CONTROLLER != 0;
+            cluster.flags = request.flags;
+            cluster.can_federate = can_federate;
             cluster.plugin_id_select = request.plugin_id_select;
         }
     }
@@ -292,7 +302,7 @@ impl Catalog {
         match self.resources.iter().find(|(_, it)| is_same(it)) {
             Some((id, it)) if !it.deleted => (*id, it.clone()),
             Some((id, _)) => (*id, blank),
-            None => (self.resources.next_id(), blank),
+            None => (next_id(&self.resources), blank),
         }
     }
 
@@ -301,7 +311,7 @@ impl Catalog {
         let id = match self.find_qos(name) {
             Some((id, qos)) if !qos.deleted => return id,
             Some((id, _)) => id,
-            None => self.qos.next_id(),
+            None => next_id(&self.qos),
         };
         let qos = Qos { name: name.into(), description: description.into(), ..Qos::default() };
         self.qos.insert(id, qos);
@@ -315,7 +325,7 @@ impl Catalog {
         if let Some((id, _)) = self.tres.iter().find(|(_, it)| is_same(it)) {
             return (*id, false);
         }
-        let id = self.tres.next_id().max(TRES_ID_FIRST);
+        let id = next_id(&self.tres).max(TRES_ID_FIRST);
         self.tres.insert(id, Tres { kind: kind.into(), name: name.into() });
         (id, true)
     }

@@ -6,7 +6,7 @@ use flurm_wire::{Bits, INFINITE, Release, UnixTime, dbd as wire};
 use super::entities::{Count, Qos, Resource, User, WcKey};
 use super::limits::Effective;
 use super::tree::Tree;
-use super::{Catalog, present, qos_order};
+use super::{Catalog, next_id, present, qos_order};
 
 /// The flag of a deleted account, association, user or wckey.
 pub(super) const DELETED: u32 = 1 << 0;
@@ -136,7 +136,7 @@ impl Catalog {
     pub(super) fn qos_record(&self, id: u32, qos: &Qos, release: Release) -> wire::Qos {
         let factor = |stored: Option<u64>, unset| stored.map_or(unset, |it| it as f64 / MILLION);
         let count = |limit| qos.limits.counts.get(&limit).copied().unwrap_or(0);
-        let size = self.qos.next_id();
+        let size = next_id(&self.qos);
         let preempts = qos.preempts.iter().copied().filter(|id| *id < size);
         let mut record = wire::Qos {
             id,

@@ -1,12 +1,12 @@
 //! The catalog's tables. Each row has the entity's key, its names for readers of the database, and
 //! the whole entity as JSON.
 
+use flurm_base::ArcMap;
 use flurm_store::{Column, Row, Scan, StoreError, Table, Tx, Value};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Catalog;
-use super::map::Map;
 use super::tree::Tree;
 
 /// Number of rows read at once.
@@ -131,8 +131,8 @@ impl Catalog {
 fn writes<K: Ord + Clone + Into<Value>, V: Clone + PartialEq + Serialize, const N: usize>(
     table: &'static Table,
     cluster: Option<&str>,
-    new: &Map<K, V>,
-    old: &Map<K, V>,
+    new: &ArcMap<K, V>,
+    old: &ArcMap<K, V>,
     names: impl Fn(&V) -> [String; N],
 ) -> Vec<Write> {
     let write = |(key, _, entity): (&K, _, Option<&V>)| {
@@ -171,8 +171,8 @@ fn read_map<K: Ord + Clone, V: Clone + DeserializeOwned>(
     tx: &mut dyn Tx,
     table: &'static Table,
     key: impl Fn(&Table, &Row) -> Result<K, StoreError>,
-) -> Result<Map<K, V>, StoreError> {
-    let mut map = Map::default();
+) -> Result<ArcMap<K, V>, StoreError> {
+    let mut map = ArcMap::default();
     read(tx, table, |table, row| {
         map.insert(key(table, row)?, body(table, row)?);
         Ok(())

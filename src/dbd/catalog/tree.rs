@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use crate::catalog::next_id;
+use flurm_base::{ArcMap, CowSet};
+
 use super::entities::{Association, ROOT, WcKey};
-use super::map::Map;
 
 /// Maximum number of associations from the root to a leaf.
 pub(super) const DEPTH_MAX: usize = 256;
@@ -12,22 +14,22 @@ pub(super) const DEPTH_MAX: usize = 256;
 /// The associations and wckeys of a cluster. The ancestors of a live association are live.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tree {
-    associations: Map<u32, Association>,
+    associations: ArcMap<u32, Association>,
     /// Account, user, partition and ID. Renaming a user can give a deleted association the names
     /// of a live one.
-    by_account: Map<(String, String, String, u32), ()>,
+    by_account: CowSet<(String, String, String, u32)>,
     /// User and ID of user associations.
-    by_user: Map<(String, u32), ()>,
+    by_user: CowSet<(String, u32)>,
     /// Parent, whether the child is a user, and child.
-    children: Map<(u32, bool, u32), ()>,
+    children: CowSet<(u32, bool, u32)>,
     /// `lft` and `rgt` by ID, computed on first use.
     numbers: Arc<OnceLock<BTreeMap<u32, (u32, u32)>>>,
-    wckeys: Map<u32, WcKey>,
-    wckeys_by_user: Map<(String, u32), ()>,
+    wckeys: ArcMap<u32, WcKey>,
+    wckeys_by_user: CowSet<(String, u32)>,
 }
 
 impl Tree {
-    pub(super) const fn associations(&self) -> &Map<u32, Association> {
+    pub(super) const fn associations(&self) -> &ArcMap<u32, Association> {
         &self.associations
     }
 
@@ -51,11 +53,11 @@ impl Tree {
                 self.by_user.remove(&(old.user.clone(), id));
                 self.children.remove(&place(old));
             }
-            self.by_account.insert(names(&new), ());
+            self.by_account.insert(names(&new));
             if !new.user.is_empty() {
-                self.by_user.insert((new.user.clone(), id), ());
+                self.by_user.insert((new.user.clone(), id));
             }
-            self.children.insert(place(&new), ());
+            self.children.insert(place(&new));
             self.numbers = Arc::default();
         } else if old.is_some_and(|old| old.lifetime.erased != new.lifetime.erased) {
             self.numbers = Arc::default();
@@ -67,7 +69,7 @@ impl Tree {
     pub(super) fn add(&mut self, new: Association) -> u32 {
         let former = self.find(&new.account, &new.user, &new.partition);
         let former = former.filter(|(_, it)| !it.lifetime.erased);
-        let id = former.map_or_else(|| self.associations.next_id(), |(id, _)| id);
+        let id = former.map_or_else(|| next_id(&self.associations), |(id, _)| id);
         self.put(id, new);
         id
     }
@@ -132,7 +134,7 @@ impl Tree {
         user: &str,
         partition: &str,
     ) -> Option<(u32, &Association)> {
-        let keys = self.by_account.keys_from(&(account.into(), user.into(), partition.into(), 0));
+        let keys = self.by_account.range((account.into(), user.into(), partition.into(), 0)..);
         let keys = keys.take_while(|key| (&*key.0, &*key.1, &*key.2) == (account, user, partition));
         keys.filter_map(|key| self.entry(key.3))
             .min_by_key(|(_, it)| (it.deleted, it.lifetime.erased))
@@ -153,7 +155,7 @@ impl Tree {
         &'a self,
         account: &'a str,
     ) -> impl Iterator<Item = (u32, &'a Association)> {
-        let keys = self.by_account.keys_from(&(account.into(), String::new(), String::new(), 0));
+        let keys = self.by_account.range((account.into(), String::new(), String::new(), 0)..);
         keys.take_while(move |key| key.0 == account).filter_map(|key| self.entry(key.3))
     }
 
@@ -162,7 +164,7 @@ impl Tree {
         &'a self,
         user: &'a str,
     ) -> impl Iterator<Item = (u32, &'a Association)> {
-        let keys = self.by_user.keys_from(&(user.into(), 0));
+        let keys = self.by_user.range((user.into(), 0)..);
         keys.take_while(move |key| key.0 == user).filter_map(|key| self.entry(key.1))
     }
 
@@ -173,7 +175,7 @@ impl Tree {
 
     /// Returns the IDs of the subaccounts and then, if `with_users`, of the users.
     pub(super) fn children(&self, id: u32, with_users: bool) -> impl Iterator<Item = u32> {
-        let keys = self.children.keys_from(&(id, false, 0));
+        let keys = self.children.range((id, false, 0)..);
         keys.take_while(move |key| key.0 == id && (with_users || !key.1)).map(|key| key.2)
     }
 
@@ -227,7 +229,7 @@ impl Tree {
         numbers.get(&id).copied().unwrap_or_default()
     }
 
-    pub(super) const fn wckeys(&self) -> &Map<u32, WcKey> {
+    pub(super) const fn wckeys(&self) -> &ArcMap<u32, WcKey> {
         &self.wckeys
     }
 
@@ -236,7 +238,7 @@ impl Tree {
         if let Some(old) = self.wckeys.get(&id) {
             self.wckeys_by_user.remove(&(old.user.clone(), id));
         }
-        self.wckeys_by_user.insert((new.user.clone(), id), ());
+        self.wckeys_by_user.insert((new.user.clone(), id));
         self.wckeys.insert(id, new);
     }
 
@@ -248,7 +250,7 @@ impl Tree {
 
     /// Returns the wckeys of a user in the order of their IDs, including deleted ones.
     pub(super) fn wckeys_of<'a>(&'a self, user: &'a str) -> impl Iterator<Item = (u32, &'a WcKey)> {
-        let keys = self.wckeys_by_user.keys_from(&(user.into(), 0));
+        let keys = self.wckeys_by_user.range((user.into(), 0)..);
         let keys = keys.take_while(move |key| key.0 == user);
         keys.filter_map(|key| Some((key.1, self.wckeys.get(&key.1)?)))
     }
@@ -259,7 +261,7 @@ impl Tree {
         let id = match named.min_by_key(|(_, it)| it.deleted) {
             Some((id, it)) if !it.deleted => return (id, false),
             Some((id, _)) => id,
-            None => self.wckeys.next_id(),
+            None => next_id(&self.wckeys),
         };
         self.put_wckey(id, WcKey { user: user.into(), name: name.into(), ..WcKey::default() });
         (id, true)

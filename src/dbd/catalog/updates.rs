@@ -9,7 +9,7 @@ use super::entities::{Resource, User};
 use super::limits::spell_out_tres;
 use super::records::{self, View};
 use super::tree::Tree;
-use super::{Catalog, present};
+use super::{Catalog, next_id, present};
 
 /// The records of one kind of entity.
 struct Difference<T> {
@@ -94,7 +94,7 @@ impl Catalog {
         });
         Difference::of(pairs, |_, mut new: wire::Qos| {
             spell_out_tres(&mut new);
-            new.preempt_bitstr.get_or_insert_with(|| Bits::new(self.qos.next_id()));
+            new.preempt_bitstr.get_or_insert_with(|| Bits::new(next_id(&self.qos)));
             new
         })
     }
@@ -111,7 +111,7 @@ impl Catalog {
         let record = |name: &str, user: Option<&User>| {
             user.filter(|it| !it.deleted).map(|it| self.user_record(name, it, false))
         };
-        let pairs = self.users.written_since(&before.users).into_iter().map(|(name, old, new)| {
+        let pairs = self.users.written_since(&before.users).map(|(name, old, new)| {
             let old = match former.get(name) {
                 Some(former) => record(former, before.users.get(*former)),
                 None => record(name, old).filter(|_| !vacated.contains(name)),
@@ -126,8 +126,8 @@ impl Catalog {
 
     /// Returns the users whose coordinated accounts differ, each with all of them.
     fn changed_coordinators(&self, before: &Self) -> Vec<wire::User> {
-        if self.trees.written_since(&before.trees).is_empty()
-            && self.users.written_since(&before.users).is_empty()
+        if self.trees.written_since(&before.trees).next().is_none()
+            && self.users.written_since(&before.users).next().is_none()
         {
             return Vec::new();
         }

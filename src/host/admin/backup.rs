@@ -234,8 +234,12 @@ mod tests {
     use super::*;
 
     fn records() -> Vec<Record> {
-        let header =
-            Header { cluster: "c".into(), taken: Time(7), jobs: 2, accounting_schema: Some(1) };
+        let header = Header {
+            cluster: "c".into(),
+            taken: Time::from_micros(7),
+            jobs: 2,
+            accounting_schema: Some(1),
+        };
         let rows = vec![vec![Value::from(5_i64), Value::from("five")]];
         let rows = Record::Rows { table: "t".into(), rows };
         vec![Record::Header(header), Record::State(vec![1, 2, 3]), rows, Record::End]

@@ -108,7 +108,7 @@ impl Executable for Linked {
 }
 
 pub(crate) fn describe(executable: &dyn Executable, started: Time, is_ready: bool) -> DaemonInfo {
-    DaemonInfo { build: executable.running(), started: started.0, is_ready }
+    DaemonInfo { build: executable.running(), started: started.micros(), is_ready }
 }
 
 /// Checks that the installed executable can take over in a cluster of version `cluster_version`.

@@ -45,7 +45,6 @@ use crate::auth::slurm_token::{
     ClientUser, Context, Grant, LIFESPAN_DEFAULT, SlurmTokens, user_claim,
 };
 use crate::lookup::Users;
-use crate::net::rpc::TRY_AGAIN;
 
 /// Contexts of tokens that may come with messages.
 const MESSAGES: [Context; 2] = [Context::Auth, Context::Sack];
@@ -110,7 +109,7 @@ impl Unverified {
 
     /// A service on this machine failed, so the credential may well be valid.
     fn unavailable(text: impl Into<String>) -> Self {
-        Self { errno: TRY_AGAIN, text: text.into() }
+        Self { errno: Errno::EAGAIN, text: text.into() }
     }
 
     /// The credential does not cover this message.

@@ -81,11 +81,12 @@ mod tests {
     #[tokio::test]
     async fn commands_are_in_flight_together_and_busy_ones_are_repeated() {
         const PROPOSALS_MAX: usize = 4;
-        let commands: Vec<Command> = (0..6).map(|at| Operation::Purge.at(Time(at))).collect();
+        let commands: Vec<Command> =
+            (0..6).map(|at| Operation::Purge.at(Time::from_micros(at))).collect();
         let (pending, log) = (&Cell::new(0), &RefCell::new(Vec::new()));
         let step = |job: i64| Reply::StepCreated { job: JobId(job.try_into().unwrap()), step: 0 };
         let propose = |command: &Command| {
-            let at = command.at.0;
+            let at = command.at.micros();
             async move {
                 if pending.get() == PROPOSALS_MAX {
                     return Err(ProposeFailure::Busy);

@@ -15,7 +15,7 @@ use crate::auth::munge::MungeError;
 use crate::controller::replica::isolate::is_discarded;
 use crate::controller::state::{Controller, ProposeFailure};
 use crate::log_target::AGENT;
-use crate::net::rpc::{Rpc, RpcError, TRY_AGAIN, return_code};
+use crate::net::rpc::{Rpc, RpcError, return_code};
 
 /// The reason an order is not complete. The agent retries it while it is outstanding.
 #[derive(Debug, thiserror::Error)]
@@ -213,7 +213,7 @@ pub(crate) async fn send_launch<E: Env>(
 ) -> Result<Message, OrderError> {
     let reply = call_node_in(release, &controller.setup().rpc(), controller, node, request).await?;
     match return_code(&reply) {
-        Ok(TRY_AGAIN | Errno::SLURM_PROTOCOL_VERSION_ERROR) => Err(OrderError::NotReady),
+        Ok(Errno::EAGAIN | Errno::SLURM_PROTOCOL_VERSION_ERROR) => Err(OrderError::NotReady),
         _ => Ok(reply),
     }
 }
@@ -266,7 +266,7 @@ pub(crate) fn record_response<E: Env>(controller: &Controller<E>, node: &NodeNam
 pub(crate) fn clock_now<E: Env>(controller: &Controller<E>) -> Span {
     let clock = controller.env().clock();
     if flurm_base::planted::is("host_judges_silence_by_the_wall_clock") {
-        return Span(u64::try_from(clock.wall().0).unwrap_or(0));
+        return Span(u64::try_from(clock.wall().micros()).unwrap_or(0));
     }
     clock.monotonic()
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flurm_base::Time;
-use flurm_dbd::catalog::FEDERATING_CONTROLLER;
 use flurm_dbd::write::{self, Messages, Operation, Outcome, Write};
 use flurm_dbd::{Caller, Catalog, Context, Draft, Refusal, Rules, history};
 use flurm_rt::{Clock, Env, Net};
@@ -233,12 +232,8 @@ impl<E: Env, B: Backend<E>> Session<E, B> {
     async fn register(&mut self, request: RegisterController) -> Result<DbdMessage, Refusal> {
         self.require_daemon()?;
         let RegisterController { port, flags, cluster_id, .. } = request;
-        let flags = match self.is_flurmctld {
-            true => flags | FEDERATING_CONTROLLER,
-            false => flags & !FEDERATING_CONTROLLER,
-        };
-        self.write(Operation::Register { host: self.host.clone(), port, flags, cluster_id })
-            .await?;
+        let (host, can_federate) = (self.host.clone(), self.is_flurmctld);
+        self.write(Operation::Register { host, port, flags, cluster_id, can_federate }).await?;
         self.is_controller = true;
         let (view, caller) = (self.backend.store().await?.view().await?, self.caller.clone());
         let id = view.read(move |catalog, _| Ok(catalog.cluster_id(&caller.cluster))).await?;

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use ::http::StatusCode;
 use flurm_rt::{Addr, AsyncRuntime, Env, Net};
-use flurm_wire::messages::ReturnCode;
 use flurm_wire::{Errno, Header, Message, Release, frame, names};
 use futures_util::future::{Either, select};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -108,7 +107,7 @@ impl<E: Env> Guard<E> {
             0 => Errno::ESLURM_IN_STANDBY_USE_BACKUP,
             _ => Errno::ESLURM_IN_STANDBY_MODE,
         };
-        let message = Message::ResponseSlurmRc(ReturnCode { return_code: errno.0 });
+        let message = Message::from(errno);
         let (msg_type, body) = (message.msg_type(), message.to_bytes(release));
         let mut block = None;
         // 22.05 has no unsigned replies.

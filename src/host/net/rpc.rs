@@ -13,8 +13,6 @@ use crate::auth::munge::UID_ANY;
 pub(crate) use crate::net::controllers::Controllers;
 use crate::net::frame_io::{FRAME_MAX, read_frame_up_to, write_frame};
 
-/// `EAGAIN`: the daemon is not ready, for example still registering; the sender should retry.
-pub(crate) const TRY_AGAIN: Errno = Errno(11);
 /// A controller does not know whether a change has committed. Nodes retry, as after no reply.
 pub(crate) const OUTCOME_UNKNOWN: Errno = Errno::SLURMCTLD_COMMUNICATIONS_RECEIVE_ERROR;
 

@@ -22,7 +22,7 @@ pub(crate) struct SignalKey {
 
 /// Tags `message`. The time is part of the tag because a restored state repeats sequence numbers.
 pub(crate) fn put(message: &mut SignalTasks, request: &SignalRequest) {
-    let time = u32::try_from(request.at.0 & i64::from(TAG)).unwrap_or(0);
+    let time = u32::try_from(request.at.micros() & i64::from(TAG)).unwrap_or(0);
     let tag = time.wrapping_mul(0x9e37_79b9).wrapping_add(request.sequence) & TAG;
     message.step_id.step_het_comp = MARK | tag;
 }

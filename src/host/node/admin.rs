@@ -34,7 +34,7 @@ pub(crate) async fn serve<E: Env>(
             let is_ready = daemon.registrar().is_registered();
             json(admin::describe(daemon.executable(), daemon.setup().started(), is_ready))
         }
-        Ok(Request::Clock) => json(daemon.env().clock().wall().0),
+        Ok(Request::Clock) => json(daemon.env().clock().wall().micros()),
         Ok(Request::Files) => {
             let dynamic = daemon.dynamic().map(|_| daemon.conf().name.as_str());
             json(admin::drift::of_daemon(daemon.setup(), dynamic).await)

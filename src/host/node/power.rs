@@ -7,7 +7,6 @@ use flurm_rt::{Env, Output, Proc, Spawn};
 use flurm_wire::Errno;
 use flurm_wire::messages::RebootNodes;
 
-use crate::net::rpc::TRY_AGAIN;
 use crate::node::state::NodeDaemon;
 use crate::site_program::{self, SiteProgram};
 use crate::task::detach;
@@ -15,7 +14,7 @@ use crate::task::detach;
 /// Reboots this machine. An order addressed to an earlier run has already been carried out.
 pub(crate) fn reboot<E: Env>(daemon: &NodeDaemon<E>, order: &RebootNodes) -> Errno {
     if !daemon.registrar().is_registered() {
-        return TRY_AGAIN;
+        return Errno::EAGAIN;
     }
     if !is_for_run(order, daemon.started()) {
         return Errno::SLURM_SUCCESS;

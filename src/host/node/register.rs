@@ -15,7 +15,7 @@ use flurm_wire::records::NodeRegistration;
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, Message, StepId, UnixTime};
 
 use crate::net::controllers::is_refused;
-use crate::net::rpc::{RpcError, TRY_AGAIN, return_code};
+use crate::net::rpc::{RpcError, return_code};
 use crate::node::resources::detect;
 use crate::node::state::NodeDaemon;
 use crate::node::trial::discovery::{self, discover};
@@ -140,7 +140,7 @@ pub(crate) fn accepts_launch<E: Env>(daemon: &NodeDaemon<E>, spank_job_env: &[St
 /// committed that run's registration last, so this one registers again.
 pub(crate) fn refuse_other_run<E: Env>(daemon: &NodeDaemon<E>) -> Errno {
     crate::task::detach::<E>(register_now(daemon.clone()));
-    TRY_AGAIN
+    Errno::EAGAIN
 }
 
 /// Registers after a controller's request in a protocol that FLURM does not read. slurmctld uses its

@@ -6,7 +6,9 @@ use flurm_rt::{Clock, Env};
 /// Converts to local time, keeping the fraction of a second.
 pub(crate) async fn local<E: Env>(env: &E, time: Time) -> Time {
     let zone = Box::pin(crate::time_zone::load(env)).await;
-    Time(Time::from_secs(zone.local(time)).0 + time.0.rem_euclid(1_000_000))
+    Time::from_micros(
+        Time::from_secs(zone.local(time)).micros() + time.micros().rem_euclid(1_000_000),
+    )
 }
 
 /// Returns `text` as a line with the current time.

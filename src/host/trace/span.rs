@@ -131,7 +131,7 @@ impl Span<'_> {
             return self.trace.context(self.phase).span_id;
         };
         let step = self.attributes.step.unwrap_or_default();
-        let instance = node.bytes().chain(self.start.0.to_be_bytes()).chain(step.bytes());
+        let instance = node.bytes().chain(self.start.micros().to_be_bytes()).chain(step.bytes());
         self.trace.span_id(self.phase, instance)
     }
 
@@ -148,8 +148,8 @@ impl Span<'_> {
             otel.trace_id = self.trace.id(),
             otel.span_id = self.id(),
             otel.parent_id = self.phase.parent().map(|parent| self.trace.context(parent).span_id),
-            otel.start_us = self.start.0,
-            otel.end_us = self.end.max(self.start).0,
+            otel.start_us = self.start.micros(),
+            otel.end_us = self.end.max(self.start).micros(),
             otel.error = cut(self.error),
             link.submitter = links.submitter.map(display),
             link.submission = links.submission.map(display),

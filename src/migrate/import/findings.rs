@@ -66,7 +66,7 @@ impl Findings {
 impl From<flurm_model::Refusal> for Loss {
     fn from(refusal: flurm_model::Refusal) -> Self {
         Self::Refused(match refusal.text.is_empty() {
-            true => flurm_wire::Errno(refusal.errno.number()).to_string(),
+            true => flurm_wire::Errno(refusal.errno.0).to_string(),
             false => refusal.text,
         })
     }

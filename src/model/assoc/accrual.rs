@@ -76,7 +76,7 @@ impl Job {
         let split = self.array.as_ref().filter(|_| own.is_none() && self.restarts == 0);
         let lead =
             split.map_or(0, |it| ORDERED_TASKS_MAX.saturating_sub(it.task.unwrap_or(0)).max(1));
-        Time(self.submit.0.saturating_add(i64::from(is_last) - i64::from(lead)))
+        Time::from_micros(self.submit.micros().saturating_add(i64::from(is_last) - i64::from(lead)))
     }
 
     /// The time from which the job's age counts; `None` while a limit keeps it from accruing.

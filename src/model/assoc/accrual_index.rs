@@ -66,7 +66,7 @@ impl ClassJobs {
         status: Status,
         now: Time,
     ) -> impl Iterator<Item = &'c Job> {
-        let (first, last) = (Time(i64::MIN), JobId(u32::MAX));
+        let (first, last) = (Time::MIN, JobId(u32::MAX));
         let entries = self.jobs.range((status, first, JobId(0))..=(status, now, last));
         let jobs = entries.inspect(|_| work::tick()).map(|(_, _, id)| &cluster.jobs[id]);
         jobs.filter(move |job| job.dependency_reason(now).is_none())
@@ -107,7 +107,7 @@ impl AccrualIndex {
     pub(crate) fn count(&mut self, job: &Job, add: bool) {
         let is_queued = job.is_startable()
             && job.hold == Hold::None
-            && job.dependency_reason(Time(i64::MAX)).is_none();
+            && job.dependency_reason(Time::MAX).is_none();
         let Some(eligible) = job.eligible.filter(|_| is_queued) else { return };
         let spec = &job.spec;
         let class = (spec.uid, spec.account.clone(), spec.qos.clone(), job.partition.clone());

@@ -163,7 +163,7 @@ fn a_submission_is_refused_exactly_when_a_count_of_all_jobs_exceeds_the_limit() 
                     Reply::Refused(refusal) => Some(refusal.errno),
                     _ => None,
                 };
-                let expected = exceeds.then_some(Errno::AccountingPolicy);
+                let expected = exceeds.then_some(Errno::ESLURM_ACCOUNTING_POLICY);
                 assert_eq!(errno, expected, "{name} of {owner}, seed {seed}, step {step}");
                 refusals += u32::from(exceeds);
             }
@@ -199,7 +199,7 @@ fn the_accrual_plan_equals_that_from_a_scan_of_the_queue() {
             }
             // The earlier time is that of a leader whose clock is behind.
             for offset_s in [0, 100, -100] {
-                let now = Time(fixture.now.0 + offset_s * 1_000_000);
+                let now = Time::from_micros(fixture.now.micros() + offset_s * 1_000_000);
                 let plan = fixture.cluster.accrual_plan(now);
                 assert_eq!(plan, fixture.cluster.plan_from_queue(now), "seed {seed}, step {step}");
                 for (_, change) in plan {

@@ -298,9 +298,9 @@ fn flags_exempt_from_partition_limits() {
     let mut spec = job_spec! { time_limit: Some(Limit::Max(10)), ..spec() };
     spec.size.nodes_max = Some(1);
     for (flags, errno) in [
-        ("PartitionMinNodes", Errno::InvalidTimeLimit),
-        ("PartitionTimeLimit", Errno::InvalidNodeCount),
-        ("PartitionTimeLimit,PartitionMinNodes,RequiresReservation", Errno::InvalidQos),
+        ("PartitionMinNodes", Errno::ESLURM_INVALID_TIME_LIMIT),
+        ("PartitionTimeLimit", Errno::ESLURM_INVALID_NODE_COUNT),
+        ("PartitionTimeLimit,PartitionMinNodes,RequiresReservation", Errno::ESLURM_INVALID_QOS),
     ] {
         let mut fixture = stored_with(config.clone(), &one_user("", &format!("Flags={flags}")));
         assert_eq!(fixture.try_submit(spec.clone()).expect_err(flags).errno, errno);

@@ -83,10 +83,10 @@ fn a_job_gets_its_users_default_account() {
         let spec = job_spec! { uid: by.uid, account, qos, ..spec() };
         fixture.submit_with(None, by, spec).expect_err("refused").errno
     };
-    assert_eq!(refused(&mut fixture, ALICE, Some("b"), None), Errno::InvalidAccount);
-    assert_eq!(refused(&mut fixture, ALICE, None, Some("no")), Errno::InvalidQos);
+    assert_eq!(refused(&mut fixture, ALICE, Some("b"), None), Errno::ESLURM_INVALID_ACCOUNT);
+    assert_eq!(refused(&mut fixture, ALICE, None, Some("no")), Errno::ESLURM_INVALID_QOS);
     let stranger = Actor { uid: 77, privileged: false };
-    assert_eq!(refused(&mut fixture, stranger, None, None), Errno::InvalidAccount);
+    assert_eq!(refused(&mut fixture, stranger, None, None), Errno::ESLURM_INVALID_ACCOUNT);
 }
 
 #[test]

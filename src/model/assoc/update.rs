@@ -34,7 +34,7 @@ impl Cluster {
             let mut spec = job.updated_spec(changes);
             let partitions = match &changes.partitions {
                 Some(names) => self.known_partitions(names)?,
-                None => job.partitions.clone(),
+                None => job.partitions.to_vec(),
             };
             // If a new association does not allow the job's QOS, the job waits with `InvalidQOS`.
             self.resolve_association(
@@ -63,8 +63,8 @@ impl Cluster {
         changes: &JobChanges,
         tasks: u32,
     ) -> Result<(), Refusal> {
-        let stays = (&spec.account, &spec.qos, &spec.partitions)
-            == (&job.spec.account, &job.spec.qos, &job.partitions)
+        let stays = (&spec.account, &spec.qos, &*spec.partitions)
+            == (&job.spec.account, &job.spec.qos, &*job.partitions)
             && spec.qos_choices().eq(job.spec.qos_choices());
         if stays || by.privileged || !self.enforces_limits() {
             return Ok(());
@@ -74,7 +74,7 @@ impl Cluster {
         let violates =
             |spec| self.validate_limits(spec, changes.time_limit, Occasion::Update(tasks)).is_err();
         if violates(spec) && !violates(&before.spec) {
-            return Err(Errno::AccountingPolicy.into());
+            return Err(Errno::ESLURM_ACCOUNTING_POLICY.into());
         }
         // Slurm checks the CPU count only if the update has one.
         let mut spec = spec.clone();

@@ -40,7 +40,7 @@
 
 use std::collections::BTreeSet;
 
-use flurm_base::{AttemptId, JobId, Time};
+use flurm_base::{ArcMap, AttemptId, JobId, Time};
 
 use crate::cluster::index::over_time_limit_of;
 use crate::cluster::job_keys::JobKeys;
@@ -55,7 +55,7 @@ pub(crate) type Outcome = Result<Reply, Refusal>;
 /// Events emitted by the current command.
 pub(crate) type Events = Vec<Event>;
 /// The table of nodes.
-pub(crate) type Nodes = crate::cluster::table::Table<NodeName, Node>;
+pub(crate) type Nodes = ArcMap<NodeName, Node>;
 
 /// The time of the command being applied, and the events that it has emitted so far.
 pub(crate) struct Context<'a> {
@@ -230,7 +230,8 @@ impl Cluster {
     /// Allocates a strictly increasing attempt ID. As in Slurm, it consists of the cluster ID, a
     /// millisecond timestamp and a counter.
     pub(crate) fn next_attempt(&mut self, at: Time) -> AttemptId {
-        let millis = u64::try_from(at.0 / 1_000).unwrap_or(0) & ((1 << ATTEMPT_MILLIS_BITS) - 1);
+        let millis =
+            u64::try_from(at.micros() / 1_000).unwrap_or(0) & ((1 << ATTEMPT_MILLIS_BITS) - 1);
         let fresh = millis << ATTEMPT_COUNT_BITS;
         let cluster = u64::from(self.cluster_id) << (ATTEMPT_MILLIS_BITS + ATTEMPT_COUNT_BITS);
         self.attempt_last = (cluster | fresh).max(self.attempt_last.saturating_add(1));
@@ -249,14 +250,14 @@ impl Cluster {
         u32::try_from(priority).expect("clamped to the u32 range")
     }
 
-    /// Looks up a job, refusing with [`Errno::InvalidJobId`].
+    /// Looks up a job, refusing with [`Errno::ESLURM_INVALID_JOB_ID`].
     pub(crate) fn find_job(&self, id: JobId) -> Result<&Job, Refusal> {
-        self.jobs.get(&id).ok_or_else(|| Refusal::from(Errno::InvalidJobId))
+        self.jobs.get(&id).ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_JOB_ID))
     }
 
-    /// Looks up a node, refusing with [`Errno::InvalidNodeName`].
+    /// Looks up a node, refusing with [`Errno::ESLURM_INVALID_NODE_NAME`].
     pub(crate) fn find_node(&self, name: &NodeName) -> Result<&Node, Refusal> {
-        self.nodes.get(name).ok_or_else(|| Refusal::from(Errno::InvalidNodeName))
+        self.nodes.get(name).ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_NODE_NAME))
     }
 }
 

@@ -86,7 +86,7 @@ operations! {
         data: None,
         apply: if cluster.job(*job).is_some_and(|job| job.het.is_some()) {
             // A hetjob can only be suspended as a whole.
-            Err(Errno::NotWholeHetJob.into())
+            Err(Errno::ESLURM_NOT_WHOLE_HET_JOB.into())
         } else {
             cluster.suspend(cx, *job, *resume)
         },
@@ -316,6 +316,6 @@ operations! {
         data: None, apply: Ok(Reply::Done),
     }
     Unsupported { clusters: _ } {
-        data: None, apply: Err(Errno::NotSupported.into()),
+        data: None, apply: Err(Errno::ESLURM_NOT_SUPPORTED.into()),
     }
 }

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_base::{AttemptId, BitSet, JobId, RequestKey, Shared, Span, Time};
-use imbl::{OrdMap, OrdSet};
+use flurm_base::{AttemptId, BitSet, CowSet, JobId, RequestKey, Shared, Span, Time};
+use imbl::OrdMap;
 
 use crate::assoc::accrual_index::AccrualIndex;
 use crate::assoc::association::Directory;
@@ -33,26 +33,26 @@ pub(crate) struct UserCounts {
 /// Secondary indexes that avoid scanning all jobs or nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Index {
-    pub(crate) pending: OrdSet<(Reverse<u32>, Time, JobId)>,
+    pub(crate) pending: CowSet<(Reverse<u32>, Time, JobId)>,
     /// Every job record by its current attempt.
-    pub(crate) attempts: OrdSet<(AttemptId, JobId)>,
+    pub(crate) attempts: CowSet<(AttemptId, JobId)>,
     /// Every job record by its owner's UID.
-    pub(crate) owners: OrdSet<(u32, JobId)>,
-    pub(crate) begins: OrdSet<(Time, JobId)>,
-    pub(crate) deadlines: OrdSet<(Time, JobId)>,
-    pub(crate) warnings: OrdSet<(Time, JobId)>,
-    pub(crate) launching: OrdSet<JobId>,
-    pub(crate) ending: OrdSet<JobId>,
-    pub(crate) signalling: OrdSet<JobId>,
-    pub(crate) suspending: OrdSet<JobId>,
+    pub(crate) owners: CowSet<(u32, JobId)>,
+    pub(crate) begins: CowSet<(Time, JobId)>,
+    pub(crate) deadlines: CowSet<(Time, JobId)>,
+    pub(crate) warnings: CowSet<(Time, JobId)>,
+    pub(crate) launching: CowSet<JobId>,
+    pub(crate) ending: CowSet<JobId>,
+    pub(crate) signalling: CowSet<JobId>,
+    pub(crate) suspending: CowSet<JobId>,
     /// Jobs with mail to send.
-    pub(crate) mailing: OrdSet<JobId>,
+    pub(crate) mailing: CowSet<JobId>,
     /// Each job's next time limit threshold that triggers mail (`--mail-type=TIME_LIMIT*`).
-    pub(crate) marks: OrdSet<(Time, JobId)>,
+    pub(crate) marks: CowSet<(Time, JobId)>,
     /// Licenses in use.
     pub(crate) licenses: Shared<BTreeMap<String, u32>>,
-    pub(crate) holding: OrdSet<JobId>,
-    pub(crate) finished: OrdSet<(Time, JobId)>,
+    pub(crate) holding: CowSet<JobId>,
+    pub(crate) finished: CowSet<(Time, JobId)>,
     pub(crate) users: OrdMap<u32, UserCounts>,
     /// The nodes that have an open allocation.
     pub(crate) occupied: OrdMap<NodeName, Arc<Occupancy>>,
@@ -61,17 +61,17 @@ pub(crate) struct Index {
     /// Total GRES, for nodes that have any.
     pub(crate) gres_parts: OrdMap<NodeName, Arc<[GresPart]>>,
     /// Jobs with outstanding orders for their steps or client.
-    pub(crate) step_orders: OrdSet<JobId>,
+    pub(crate) step_orders: CowSet<JobId>,
     /// Nodes with orphaned attempts.
-    pub(crate) orphaned: OrdSet<NodeName>,
+    pub(crate) orphaned: CowSet<NodeName>,
     /// Nodes with `ResumeAfter`, and when it expires.
     pub(crate) resuming: OrdMap<NodeName, Time>,
     /// Nodes that are off, have a power transition requested or in progress, or await a power
     /// program.
-    pub(crate) powered: OrdSet<NodeName>,
+    pub(crate) powered: CowSet<NodeName>,
     /// Earliest end of a step's time limit, by job.
-    pub(crate) step_limits: OrdSet<(Time, JobId)>,
-    pub(crate) requests_by_age: OrdSet<(Time, RequestKey)>,
+    pub(crate) step_limits: CowSet<(Time, JobId)>,
+    pub(crate) requests_by_age: CowSet<(Time, RequestKey)>,
     pub(crate) node_order: Shared<Vec<NodeName>>,
     /// For each entry of `node_order`, its position in the order of names.
     pub(crate) node_ranks: Shared<Vec<usize>>,
@@ -87,20 +87,20 @@ pub(crate) struct Index {
     pub(crate) cores_per_gpu: Shared<BTreeMap<NodeName, u16>>,
     pub(crate) arrays: OrdMap<JobId, ArrayIndex>,
     pub(crate) dependents: Dependents,
-    pub(crate) names: OrdSet<NameKey>,
+    pub(crate) names: CowSet<NameKey>,
     pub(crate) directory: Shared<Directory>,
     /// Maintained only while a limit on pending and running jobs exists.
     pub(crate) submitted: Option<SubmittedJobs>,
     /// Maintained only while a limit on accrual exists.
     pub(crate) accrual: Option<AccrualIndex>,
     /// Jobs whose burst buffer is not yet torn down.
-    pub(crate) bursting: OrdSet<JobId>,
+    pub(crate) bursting: CowSet<JobId>,
     /// Jobs that await `PrologSlurmctld` or `EpilogSlurmctld`.
-    pub(crate) programs: OrdSet<JobId>,
+    pub(crate) programs: CowSet<JobId>,
     /// Jobs that await node prologs.
-    pub(crate) unready: OrdSet<JobId>,
+    pub(crate) unready: CowSet<JobId>,
     /// Pending jobs that have kept nodes for their restart.
-    pub(crate) keeping: OrdSet<JobId>,
+    pub(crate) keeping: CowSet<JobId>,
     /// Number of unfinished jobs by requested reservation.
     pub(crate) reserved_jobs: Shared<BTreeMap<String, u32>>,
     /// Node states as trigger event bits; maintained only while triggers exist.
@@ -169,7 +169,7 @@ impl Index {
     pub(crate) fn reconfigure(&mut self, cluster: &Cluster) {
         self.rebuild_tables(cluster);
         // `OverTimeLimit` moves the ends of running jobs, and adds or removes some.
-        let ids = self.deadlines.iter().map(|(_, id)| id).chain(&self.holding);
+        let ids = self.deadlines.iter().map(|(_, id)| id).chain(self.holding.iter());
         let deadlines = ids.filter_map(|id| Some((cluster.ends_by(&cluster.jobs[id])?, *id)));
         self.deadlines = deadlines.collect();
     }
@@ -419,8 +419,8 @@ pub(crate) fn over_time_limit_of(
     own.unwrap_or(settings.over_time_limit)
 }
 
-pub(super) fn put<T: Ord + Clone>(set: &mut OrdSet<T>, value: T, add: bool) {
-    let changed = if add { set.insert(value).is_none() } else { set.remove(&value).is_some() };
+pub(super) fn put<T: Ord + Clone>(set: &mut CowSet<T>, value: T, add: bool) {
+    let changed = if add { set.insert(value) } else { set.remove(&value) };
     assert!(changed, "an index and the state disagree");
 }
 

@@ -48,7 +48,7 @@ macro_rules! job_keys {
             pub(crate) fn insert_into(mut self, index: &mut Index) {
                 $(
                     self.$set.sort_unstable();
-                    index.$set.extend(self.$set);
+                    index.$set = self.$set.into_iter().collect();
                 )*
             }
         }

@@ -6,8 +6,7 @@ use std::fmt;
 use std::ops::Index;
 use std::sync::Arc;
 
-use flurm_base::{JobId, Shared};
-use imbl::OrdMap;
+use flurm_base::{ArcMap, JobId, Shared};
 use serde::de::{MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -18,7 +17,7 @@ use crate::{Job, JobRun, JobSpec};
 /// Jobs by ID. Serialized as a map.
 #[derive(Clone, Default)]
 pub(crate) struct Jobs {
-    records: OrdMap<JobId, Arc<Job>>,
+    records: ArcMap<JobId, Job>,
     pool: Pool,
 }
 
@@ -32,17 +31,17 @@ impl Jobs {
     }
 
     pub(crate) fn get(&self, id: &JobId) -> Option<&Job> {
-        self.records.get(id).map(|job| &**job)
+        self.records.get(id)
     }
 
     /// A caller that changes the spec must call [`Self::reshare`] afterwards.
     pub(crate) fn get_mut(&mut self, id: &JobId) -> Option<&mut Job> {
-        self.records.get_mut(id).map(Arc::make_mut)
+        self.records.get_mut(id)
     }
 
     /// Deduplicates the parts of a job that had the spec `before`.
     pub(crate) fn reshare(&mut self, id: &JobId, before: &Arc<JobSpec>) {
-        let Some(job) = self.records.get_mut(id).map(Arc::make_mut) else { return };
+        let Some(job) = self.records.get_mut(id) else { return };
         job.run = JobRun::share(job.run.clone());
         if !Arc::ptr_eq(&job.spec, before) {
             job.spec = self.pool.acquire(Arc::clone(&job.spec));
@@ -51,21 +50,19 @@ impl Jobs {
     }
 
     pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &Job> {
-        self.records.values().map(|job| &**job)
+        self.records.values()
     }
 
     pub(crate) fn values_from(&self, first: JobId) -> impl Iterator<Item = &Job> {
-        self.records.range(first..).map(|(_, job)| &**job)
+        self.records.shared().range(first..).map(|(_, job)| &**job)
     }
 
     /// The caller must not change a spec.
-    pub(crate) fn update_all(&mut self, mut update: impl FnMut(&mut Job)) {
-        for id in Vec::from_iter(self.records.keys().copied()) {
-            update(self.get_mut(&id).expect("the job was just listed"));
-        }
+    pub(crate) fn update_all(&mut self, update: impl FnMut(&mut Job)) {
+        self.records.update_all(update);
     }
 
-    pub(crate) fn records(&self) -> &OrdMap<JobId, Arc<Job>> {
+    pub(crate) fn records(&self) -> &ArcMap<JobId, Job> {
         &self.records
     }
 
@@ -82,25 +79,25 @@ impl Jobs {
     }
 
     pub(crate) fn last(&self) -> Option<JobId> {
-        self.records.get_max().map(|(id, _)| *id)
+        self.records.keys().next_back().copied()
     }
 
     /// Inserts a job and returns the previous one with the same ID.
     pub(crate) fn insert(&mut self, mut job: Job) -> Option<Arc<Job>> {
         (job.spec, job.run) = (self.pool.acquire(job.spec), JobRun::share(job.run));
-        self.records.insert(job.id, Arc::new(job)).inspect(|old| self.pool.release(&old.spec))
+        self.records.insert(job.id, job).inspect(|old| self.pool.release(&old.spec))
     }
 
     /// Like [`Self::insert`], for a spec that [`Self::load_pool`] adds to the pool later.
-    pub(crate) fn insert_unpooled(&mut self, job: Arc<Job>) -> Option<Arc<Job>> {
+    pub(crate) fn insert_unpooled(&mut self, job: Job) -> Option<Arc<Job>> {
         self.records.insert(job.id, job)
     }
 
     /// Builds the pool after all jobs were added by [`Self::insert_unpooled`].
     pub(crate) fn load_pool(&mut self, loader: PoolLoader) {
         if !loader.fill(&mut self.pool) {
-            for (_, job) in std::mem::take(&mut self.records) {
-                self.insert(Arc::unwrap_or_clone(job));
+            for job in std::mem::take(&mut self.records).values() {
+                self.insert(job.clone());
             }
         }
     }
@@ -132,9 +129,9 @@ impl fmt::Debug for Jobs {
 /// Unpacks each job, because this form has no place for the texts.
 impl Serialize for Jobs {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.records.iter().map(|(id, job)| {
+        serializer.collect_map(Vec::from_iter(self.records.iter()).into_iter().map(|(id, job)| {
             let spec = JobSpec { batch: self.texts().unpacked(&job.spec), ..(*job.spec).clone() };
-            (id, Job { spec: Arc::new(spec), ..(**job).clone() })
+            (id, Job { spec: Arc::new(spec), ..job.clone() })
         }))
     }
 }

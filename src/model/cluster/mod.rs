@@ -16,7 +16,6 @@ pub(crate) mod pool;
 pub(crate) mod receipts;
 pub(crate) mod snapshot;
 pub(crate) mod submit_keys;
-pub(crate) mod table;
 #[cfg(test)]
 mod tests;
 pub(crate) mod version;
@@ -24,12 +23,11 @@ pub(crate) mod version;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use flurm_base::{AttemptId, JobId, RequestKey, Shared, Time};
-use imbl::{OrdMap, OrdSet};
+use flurm_base::{ArcMap, AttemptId, CowSet, JobId, RequestKey, Shared, Time};
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::index::Index;
-use crate::cluster::table::Table;
 use crate::{
     EndCause, Job, JobSteps, Launch, Node, NodeAllocationState, NodeBase, NodeFlags, NodeName,
     NodeUse, Order, Partition, PartitionName, Settings, Tenants,
@@ -72,7 +70,7 @@ pub struct Cluster {
     pub(crate) settings: Shared<Settings>,
     pub(crate) cluster_id: u16,
     pub(crate) jobs: crate::cluster::jobs::Jobs,
-    pub(crate) nodes: Table<NodeName, Node>,
+    pub(crate) nodes: ArcMap<NodeName, Node>,
     pub(crate) partitions: Shared<BTreeMap<PartitionName, Partition>>,
     pub(crate) requests: OrdMap<RequestKey, Accepted>,
     pub(crate) job_id_next: u32,
@@ -81,7 +79,7 @@ pub struct Cluster {
     pub(crate) updated: Updated,
     pub(crate) starts_refused: u64,
     #[serde(deserialize_with = "crate::codec::since::<4, _, _>")]
-    pub(crate) steps: Table<JobId, JobSteps>,
+    pub(crate) steps: ArcMap<JobId, JobSteps>,
     #[serde(deserialize_with = "crate::codec::since::<9, _, _>")]
     pub(crate) reservations: Shared<BTreeMap<String, crate::Reservation>>,
     /// Association usage by account, user and partition.
@@ -89,7 +87,7 @@ pub struct Cluster {
     pub(crate) usage: OrdMap<crate::assoc::association::Key, crate::Usage>,
     /// Crontabs by UID.
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
-    pub(crate) crontabs: Table<u32, crate::Crontab>,
+    pub(crate) crontabs: ArcMap<u32, crate::Crontab>,
     /// Event triggers (strigger(1)).
     #[serde(deserialize_with = "crate::codec::since::<12, _, _>")]
     pub(crate) triggers: Shared<crate::services::trigger::Triggers>,
@@ -207,12 +205,12 @@ impl Cluster {
     /// All job records, ordered by ID. A record is never modified while a reference to it is held,
     /// so [`Arc::ptr_eq`] tells that it is unchanged.
     pub fn job_records(&self) -> impl Iterator<Item = &Arc<Job>> {
-        self.jobs.records().values()
+        self.jobs.records().shared().iter().map(|(_, job)| job)
     }
 
     /// One of [`Self::job_records`].
     pub fn job_record(&self, id: JobId) -> Option<&Arc<Job>> {
-        self.jobs.records().get(&id)
+        self.jobs.records().shared().get(&id)
     }
 
     /// The jobs of one user, ordered by ID.
@@ -224,7 +222,7 @@ impl Cluster {
     /// The jobs that were added, changed or purged since an earlier version, ordered by ID. Takes
     /// time in proportion to the changes, unless a snapshot was restored in between.
     pub fn jobs_changed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = JobId> {
-        table::changed_keys(older.jobs.records(), self.jobs.records()).copied()
+        self.jobs.records().changed_since(older.jobs.records()).map(|(id, ..)| *id)
     }
 
     /// Jobs that the last command added, changed or purged, unordered and possibly repeated. All
@@ -503,7 +501,7 @@ impl Cluster {
 
     /// The earliest time at which a job passes its limit or deadline.
     pub fn time_limit_next(&self) -> Option<Time> {
-        self.index.deadlines.get_min().map(|(at, _)| *at)
+        self.index.deadlines.first().map(|(at, _)| *at)
     }
 
     /// Attempts past their time limit or deadline, for [`Operation::TimeLimitReached`].
@@ -514,7 +512,7 @@ impl Cluster {
 
     /// The earliest time at which a running attempt is to be warned of its end (`--signal`).
     pub fn warning_next(&self) -> Option<Time> {
-        self.index.warnings.get_min().map(|(at, _)| *at)
+        self.index.warnings.first().map(|(at, _)| *at)
     }
 
     /// Attempts whose `--signal` warning is due, for [`Operation::Warn`].
@@ -534,7 +532,7 @@ impl Cluster {
     /// delayed `after` dependency or a reservation boundary.
     pub fn begin_next(&self, now: Time) -> Option<Time> {
         let later = (now, JobId(u32::MAX));
-        let next = |times: &OrdSet<(Time, JobId)>| {
+        let next = |times: &CowSet<(Time, JobId)>| {
             times.range(later..).map(|(at, _)| *at).find(|at| *at > now)
         };
         let begin = next(&self.index.begins);

@@ -97,7 +97,7 @@ impl Cluster {
             "another script, other options or another directory"
         };
         let text = format!("{} belongs to job {}, which has {part}", SubmitKey::VARIABLE, first.id);
-        Some(Reply::Refused(Refusal::new(Errno::DuplicateJobId, text)))
+        Some(Reply::Refused(Refusal::new(Errno::ESLURM_DUPLICATE_JOB_ID, text)))
     }
 
     /// Applies a submission unless its key is in use.
@@ -118,7 +118,7 @@ impl Cluster {
                 "UID {uid} has submitted {USER_KEYS_MAX} jobs with {} within a week, which is the limit",
                 SubmitKey::VARIABLE
             );
-            return Err(Refusal::new(Errno::AccountingPolicy, text));
+            return Err(Refusal::new(Errno::ESLURM_ACCOUNTING_POLICY, text));
         }
         let reply = submit(self, cx)?;
         if let Reply::Submitted { job: id, .. } = reply {
@@ -160,7 +160,7 @@ mod tests {
         fixture.cluster = Cluster::restore(&fixture.cluster.snapshot()).unwrap();
         assert!(fixture.cluster.job(job).is_none());
         assert_eq!(submit(&mut fixture, (1, 1, 1)), Ok(1));
-        assert_eq!(submit(&mut fixture, (1, 1, 2)), Err(Errno::DuplicateJobId));
+        assert_eq!(submit(&mut fixture, (1, 1, 2)), Err(Errno::ESLURM_DUPLICATE_JOB_ID));
         fixture.now = at + Span::secs(7 * 86_400 + 1);
         assert_eq!(submit(&mut fixture, (1, 1, 2)), Ok(3));
         assert_eq!(fixture.cluster.submit_keys.counts, OrdMap::unit(1_u32, 1_u32));
@@ -171,7 +171,10 @@ mod tests {
         let mut fixture = Fixture::new(1);
         let keys = [(1, 1), (1, 2), (1, 3), (1, 4), (1, 1), (2, 4)];
         let results = keys.map(|(uid, key)| submit(&mut fixture, (uid, key, 0)));
-        assert_eq!(results, [Ok(1), Ok(2), Ok(3), Err(Errno::AccountingPolicy), Ok(1), Ok(4)]);
+        assert_eq!(
+            results,
+            [Ok(1), Ok(2), Ok(3), Err(Errno::ESLURM_ACCOUNTING_POLICY), Ok(1), Ok(4)]
+        );
     }
 
     #[test]

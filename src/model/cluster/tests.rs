@@ -220,7 +220,7 @@ impl Step {
                 4 => Operation::Warn { job, attempt }.at(at),
                 2 => {
                     Operation::SignalDelivered { job, attempt, sequence: u32::from(self.node % 2) }
-                        .at(Time(0))
+                        .at(Time::EPOCH)
                 }
                 _ => Operation::NodeNotResponding { node }.at(at),
             },
@@ -334,7 +334,8 @@ impl Step {
             }
             31 => match self.x % 3 {
                 0 => Operation::SignalStep { job, step, signal: 9, flags: 0, killer: None }.at(at),
-                1 => Operation::StepSignalDelivered { job, attempt, step, sequence: 0 }.at(Time(0)),
+                1 => Operation::StepSignalDelivered { job, attempt, step, sequence: 0 }
+                    .at(Time::EPOCH),
                 _ => Operation::StepTimeLimitReached { job, attempt, step }.at(at),
             },
             32 => {
@@ -721,13 +722,13 @@ fn drain(fixture: &mut Fixture) {
                     Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at)
                 }
                 Order::Signal { job, attempt, sequence, .. } => {
-                    Operation::SignalDelivered { job, attempt, sequence }.at(Time(0))
+                    Operation::SignalDelivered { job, attempt, sequence }.at(Time::EPOCH)
                 }
                 Order::Tell { job, attempt, news } => {
                     Operation::NoticeDelivered { job, attempt, news }.at(at)
                 }
                 Order::SignalStep { job, attempt, step, sequence, .. } => {
-                    Operation::StepSignalDelivered { job, attempt, step, sequence }.at(Time(0))
+                    Operation::StepSignalDelivered { job, attempt, step, sequence }.at(Time::EPOCH)
                 }
                 Order::Burst { job, turn } => {
                     let (error, environment) = (None, Vec::new());

@@ -11,7 +11,7 @@
 //! // An earlier version has its own format, and applies the rules of `legacy::rules`.
 //! let mut cluster = Cluster::default();
 //! assert!(cluster.require_version(FORMAT_VERSION, "a new option").is_err());
-//! let (at, act) = (flurm_base::Time(0), ClusterAct::Finalize(FORMAT_VERSION));
+//! let (at, act) = (flurm_base::Time::EPOCH, ClusterAct::Finalize(FORMAT_VERSION));
 //! cluster.apply(&Operation::OfCluster { act }.at(at));
 //! assert!(cluster.require_version(FORMAT_VERSION, "a new option").is_ok());
 //! ```
@@ -126,7 +126,7 @@ impl Cluster {
             ClusterAct::EvaluateJob(id) => return Ok(self.evaluate_deferred_job(cx, *id)),
             ClusterAct::Finalize(version) if *version <= self.version() => return Ok(Reply::Stale),
             ClusterAct::Finalize(version) if FORMAT_VERSION < *version => {
-                return Err(Refusal::from(Errno::NotSupported));
+                return Err(Refusal::from(Errno::ESLURM_NOT_SUPPORTED));
             }
             ClusterAct::Finalize(version) => {
                 flurm_base::sometimes!(self.is_configured(), "an upgrade was finalized");
@@ -154,7 +154,7 @@ impl Cluster {
              see `flurm upgrade finalize`",
             self.version()
         );
-        Err(Refusal::new(Errno::NotSupported, text))
+        Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text))
     }
 }
 

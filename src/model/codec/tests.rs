@@ -59,7 +59,8 @@ fn golden(version: usize) -> BTreeMap<&'static str, Vec<u8>> {
 
 /// One command of every kind.
 fn commands() -> Vec<(&'static str, Command)> {
-    let (at, job, attempt, node) = (Time(1_234_567), JobId(7), AttemptId(300), name("n1"));
+    let (at, job, attempt, node) =
+        (Time::from_micros(1_234_567), JobId(7), AttemptId(300), name("n1"));
     let mut all = user_commands(at, job);
     all.extend(nodes(at, job, attempt));
     all.extend(recovery(at, job, attempt));
@@ -99,7 +100,7 @@ fn commands() -> Vec<(&'static str, Command)> {
     all.push(("epilog_complete", Operation::EpilogComplete { job, attempt, node, rc: 1 }.at(at)));
     all.push((
         "signal_delivered",
-        Operation::SignalDelivered { job, attempt, sequence: 3 }.at(Time(0)),
+        Operation::SignalDelivered { job, attempt, sequence: 3 }.at(Time::EPOCH),
     ));
     all.push(("time_limit_reached", Operation::TimeLimitReached { job, attempt }.at(at)));
     all.push(("warn", Operation::Warn { job, attempt }.at(at)));
@@ -116,7 +117,7 @@ fn suspensions(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, C
     let reservation = Box::new(crate::Reservation {
         name: "maint".into(),
         start: at,
-        end: Time(at.0 + 1),
+        end: Time::from_micros(at.micros() + 1),
         flags: crate::reservation_flags::MAINT,
         nodes: vec![node.clone()],
         users: vec!["root".into()],
@@ -219,7 +220,7 @@ fn steps(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command
         ),
         (
             "step_signal_delivered",
-            Operation::StepSignalDelivered { job, attempt, step, sequence: 3 }.at(Time(0)),
+            Operation::StepSignalDelivered { job, attempt, step, sequence: 3 }.at(Time::EPOCH),
         ),
         (
             "update_step",
@@ -361,7 +362,7 @@ fn nodes(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command
 
 /// Commands that recover from faults.
 fn recovery(at: Time, job: JobId, attempt: AttemptId) -> Vec<(&'static str, Command)> {
-    let (node, since, fence) = (name("n1"), Time(1_000), crate::FenceKind::PowerDown);
+    let (node, since, fence) = (name("n1"), Time::from_micros(1_000), crate::FenceKind::PowerDown);
     vec![
         ("quarantine", Operation::Quarantine { job, attempt }.at(at)),
         ("users_found", Operation::UsersFound { uids: [("alice".into(), 1000)].into() }.at(at)),
@@ -465,7 +466,7 @@ fn place_step(at: Time, job: JobId) -> Command {
 
 /// Raises the version of a cluster.
 fn finalized(mut cluster: Cluster, version: u8) -> Cluster {
-    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(version) }.at(Time(0)));
+    cluster.apply(&Operation::OfCluster { act: ClusterAct::Finalize(version) }.at(Time::EPOCH));
     cluster
 }
 
@@ -520,7 +521,7 @@ fn cluster_with_backlog() -> Cluster {
 
 /// Adds a receipt with a success and a refusal, if the cluster's version has receipts.
 fn with_receipt(mut cluster: Cluster) -> Cluster {
-    let (at, request) = (Time(1), crate::RequestId::new(7, RequestKey([9; 16])));
+    let (at, request) = (Time::from_micros(1), crate::RequestId::new(7, RequestKey([9; 16])));
     let checkpoint = Operation::OfCluster { act: ClusterAct::Checkpoint }.at(at);
     cluster.apply(&request.opening(at, vec![1, 2], Some(checkpoint)));
     cluster.apply(&request.part(at, 1, Operation::DeleteNode { node: name("none") }.at(at)));
@@ -558,7 +559,7 @@ fn fixture_before_suspensions() -> Fixture {
                 .at(at),
         )
         .reply;
-    assert_eq!(reply, Reply::Refused(crate::Errno::TooManyRequestedCpus.into()));
+    assert_eq!(reply, Reply::Refused(crate::Errno::ESLURM_TOO_MANY_REQUESTED_CPUS.into()));
     let spec = Box::new(StepSpec { cpus: 1, tasks: 1, ..*spec });
     let reply = fixture
         .apply(&Operation::PlaceStep { job, key, spec, options: None, launch: None }.at(at))
@@ -689,7 +690,7 @@ fn all_formats_decode() {
 
 #[test]
 fn an_unknown_kind_of_command_is_an_error_and_not_skipped() {
-    let mut bytes = Operation::Purge.at(Time(0)).encode();
+    let mut bytes = Operation::Purge.at(Time::EPOCH).encode();
     *bytes.last_mut().unwrap() = 200;
     let error = Command::decode(&bytes).expect_err("there is no such command");
     assert!(matches!(error, CodecError::Content(_)), "{error}");
@@ -697,7 +698,7 @@ fn an_unknown_kind_of_command_is_an_error_and_not_skipped() {
 
 #[test]
 fn version_kind_and_content_errors_are_distinct() {
-    let bytes = Operation::Purge.at(Time(0)).encode();
+    let bytes = Operation::Purge.at(Time::EPOCH).encode();
     let mut newer = bytes.clone();
     newer[1] = FORMAT_VERSION + 1;
     let found = FORMAT_VERSION + 1;

@@ -82,7 +82,7 @@ pub struct Command {
 impl Command {
     /// Its time, which the confirmation of a signal lacks up to format 27.
     pub fn time(&self) -> Option<Time> {
-        (self.at != Time(0)).then_some(self.at)
+        (self.at != Time::EPOCH).then_some(self.at)
     }
 
     /// Serializes the command in the newest format. The Raft log needs [`Self::encode_for`].

@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_stamp_keeps_its_bytes() {
-        let command = Operation::Purge.at(Time(0));
+        let command = Operation::Purge.at(Time::EPOCH);
         let plain = codec::encode_as(KIND_COMMAND, 21, &command);
         let entry = Stamp::new(0x0102, 9).attach(&plain);
         assert_eq!(entry, [0xC3, 21, 19, 0, 2, 1, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0]);

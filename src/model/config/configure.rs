@@ -199,7 +199,7 @@ impl Cluster {
             }
         }
         for (id, reason, text) in unrunnable {
-            if self.jobs[&id].reason == reason && self.jobs[&id].reason_text == text {
+            if self.jobs[&id].reason == reason && *self.jobs[&id].reason_text == text {
                 continue;
             }
             flurm_base::sometimes!("a job lost its partition or node and was held");
@@ -234,10 +234,13 @@ impl Cluster {
         let known = self.partitions.contains_key(&conf.name);
         if conf.name.is_empty() || known == create {
             let text = if known { "partition already exists" } else { "no such partition" };
-            return Err(Refusal::new(Errno::InvalidPartitionName, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_PARTITION_NAME, text));
         }
         if let Some(name) = conf.nodes.iter().find(|name| !self.nodes.contains_key(*name)) {
-            return Err(Refusal::new(Errno::InvalidNodeName, format!("unknown node {name}")));
+            return Err(Refusal::new(
+                Errno::ESLURM_INVALID_NODE_NAME,
+                format!("unknown node {name}"),
+            ));
         }
         if conf.is_default {
             for partition in self.partitions.values_mut() {
@@ -269,7 +272,7 @@ impl Cluster {
         name: &PartitionName,
     ) -> Outcome {
         if !self.partitions.contains_key(name) {
-            return Err(Refusal::from(Errno::InvalidPartitionName));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_PARTITION_NAME));
         }
         // A completing job does not block deletion (`partition_in_use`).
         let uses = |job: &crate::Job| {
@@ -277,7 +280,7 @@ impl Cluster {
             live && (job.partition == *name || job.partitions.contains(name))
         };
         if self.jobs.values().any(uses) {
-            return Err(Refusal::from(Errno::PartitionInUse));
+            return Err(Refusal::from(Errno::ESLURM_PARTITION_IN_USE));
         }
         self.partitions.remove(name);
         self.prune_overrides();
@@ -313,19 +316,19 @@ impl Cluster {
 fn check_config(config: &Config) -> Result<(), Refusal> {
     let names: BTreeSet<&NodeName> = config.nodes.iter().map(|conf| &conf.name).collect();
     if names.len() != config.nodes.len() {
-        return Err(Refusal::new(Errno::InvalidNodeName, "a node is configured twice"));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, "a node is configured twice"));
     }
     let partitions: BTreeSet<&PartitionName> =
         config.partitions.iter().map(|conf| &conf.name).collect();
     if partitions.len() != config.partitions.len() {
         let text = "a partition is configured twice";
-        return Err(Refusal::new(Errno::InvalidPartitionName, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_PARTITION_NAME, text));
     }
     let members = config.partitions.iter().flat_map(|conf| &conf.nodes);
     for name in members {
         if !names.contains(name) {
             let text = format!("a partition names node {name}, which is not configured");
-            return Err(Refusal::new(Errno::InvalidNodeName, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, text));
         }
     }
     Ok(())

@@ -113,7 +113,7 @@ impl Cluster {
         value: Option<String>,
     ) -> Outcome {
         if kind.is_of_partition() && !self.partitions.contains_key(subject) {
-            return Err(crate::Errno::InvalidPartitionName.into());
+            return Err(crate::Errno::ESLURM_INVALID_PARTITION_NAME.into());
         }
         self.overrides.insert((kind, subject.to_owned()), value);
         self.apply_suspend_exceptions();

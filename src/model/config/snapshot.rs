@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::Shared;
+use flurm_base::{ArcMap, Shared};
 use imbl::OrdMap;
 
-use crate::cluster::table::Table;
 use crate::{Cluster, GresPart, Node, NodeName, Partition, PartitionName, Settings};
 
 /// The settings, partitions, and node parameters, order and GRES of one version of the state.
@@ -15,7 +14,7 @@ use crate::{Cluster, GresPart, Node, NodeName, Partition, PartitionName, Setting
 pub struct ConfigSnapshot {
     settings: Shared<Settings>,
     partitions: Shared<BTreeMap<PartitionName, Partition>>,
-    nodes: Table<NodeName, Node>,
+    nodes: ArcMap<NodeName, Node>,
     node_order: Shared<Vec<NodeName>>,
     gres: OrdMap<NodeName, Arc<[GresPart]>>,
 }
@@ -31,7 +30,7 @@ impl PartialEq for ConfigSnapshot {
             && self.partitions == other.partitions
             && self.node_order == other.node_order
             && self.gres == other.gres
-            && self.nodes.changed_since(&other.nodes).all(same_conf)
+            && self.nodes.changed_since(&other.nodes).all(|(name, ..)| same_conf(name))
     }
 }
 

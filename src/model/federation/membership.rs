@@ -108,7 +108,7 @@ impl Federation {
     pub(crate) fn check_accepts_jobs(&self) -> Result<(), Refusal> {
         match self.members[&self.own].accepts_jobs() {
             true => Ok(()),
-            false => Err(Refusal::from(Errno::SubmissionsDisabled)),
+            false => Err(Refusal::from(Errno::ESLURM_SUBMISSIONS_DISABLED)),
         }
     }
 
@@ -133,7 +133,7 @@ impl Federation {
         }
         if viable == 0 {
             let text = format!("no active cluster of federation {} matches the job", self.name);
-            return Err(Refusal::new(Errno::NoValidClusters, text));
+            return Err(Refusal::new(Errno::ESLURM_FED_NO_VALID_CLUSTERS, text));
         }
         Ok(viable)
     }
@@ -148,13 +148,16 @@ impl Federation {
             match self.select(has) {
                 0 => {
                     let text = format!("no cluster has the feature {feature:?}");
-                    return Err(Refusal::new(Errno::InvalidClusterFeature, text));
+                    return Err(Refusal::new(Errno::ESLURM_INVALID_CLUSTER_FEATURE, text));
                 }
                 members => found |= members,
             }
         }
         match if is_negated { self.select(|_| true) & !found } else { found } {
-            0 => Err(Refusal::new(Errno::InvalidClusterFeature, "it excludes every cluster")),
+            0 => Err(Refusal::new(
+                Errno::ESLURM_INVALID_CLUSTER_FEATURE,
+                "it excludes every cluster",
+            )),
             members => Ok(members),
         }
     }
@@ -175,7 +178,10 @@ impl Cluster {
             && (!next.members.contains_key(&next.own)
                 || next.members.keys().any(|id| !MEMBER_IDS.contains(id)))
         {
-            return Err(Refusal::new(Errno::InvalidClusterName, "a cluster's ID is not 1 to 63"));
+            return Err(Refusal::new(
+                Errno::ESLURM_INVALID_CLUSTER_NAME,
+                "a cluster's ID is not 1 to 63",
+            ));
         }
         if let Some(before) = self.federation().cloned() {
             let kept = next.filter(|next| (&next.name, next.own) == (&before.name, before.own));

@@ -131,7 +131,7 @@ impl State {
     }
 
     fn begin_epoch(&mut self, at: Time) {
-        self.clock.epoch = u64::try_from(at.0).unwrap_or(0).max(self.clock.epoch + 1);
+        self.clock.epoch = u64::try_from(at.micros()).unwrap_or(0).max(self.clock.epoch + 1);
     }
 }
 

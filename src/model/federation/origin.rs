@@ -61,7 +61,7 @@ fn offered_spec(job: &Job, origin: &Origin) -> JobSpec {
 }
 
 fn locked(id: JobId, cluster: &str) -> Refusal {
-    Refusal::new(Errno::FederationLock, format!("job {id} is controlled by cluster {cluster}"))
+    Refusal::new(Errno::ESLURM_FED_JOB_LOCK, format!("job {id} is controlled by cluster {cluster}"))
 }
 
 /// Holds a job that no cluster would run otherwise. Its owner may release it.
@@ -100,7 +100,7 @@ impl Cluster {
         }
         let text = "federated job arrays, hetjobs, and immediate, external and burst buffer jobs \
                     must run on the local cluster";
-        Err(Refusal::new(Errno::NoValidClusters, text))
+        Err(Refusal::new(Errno::ESLURM_FED_NO_VALID_CLUSTERS, text))
     }
 
     pub(crate) fn add_origin(&mut self, id: JobId, origin: Origin) {
@@ -192,7 +192,7 @@ impl Cluster {
         }
         let is_free = origin.holder.is_none() && job.base == JobBase::Pending;
         let is_ready =
-            is_free && job.hold == Hold::None && job.dependency_reason(Time(i64::MAX)).is_none();
+            is_free && job.hold == Hold::None && job.dependency_reason(Time::MAX).is_none();
         if is_ready && !origin.is_offered && generation > 0 {
             let constraint = job.spec.requests.cluster_features.as_deref();
             let viable = federation.viable(origin.clusters.as_deref(), constraint);
@@ -232,7 +232,7 @@ impl Cluster {
             (Role::Origin(origin), Some(holder)) if is_requeue && origin.is_unfenced => {
                 let name = self.member_name(holder);
                 let text = format!("job {id} may still run on cluster {name}");
-                Err(Refusal::new(Errno::TransitionStateNoUpdate, text))
+                Err(Refusal::new(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE, text))
             }
             (Role::Origin(_), _) => Ok(()),
             (Role::Sibling(copy), _) => match copy.stage {
@@ -257,18 +257,18 @@ impl Cluster {
         let Some((federation, (generation, mut origin))) = self.federation().zip(self.origin(id))
         else {
             return match clusters {
-                Some(_) => Err(Refusal::from(Errno::JobNotFederated)),
+                Some(_) => Err(Refusal::from(Errno::ESLURM_JOB_NOT_FEDERATED)),
                 None => self.update_job(cx, id, by, changes),
             };
         };
         if let Some(list) = clusters {
             if job.base != JobBase::Pending {
-                return Err(Refusal::from(Errno::JobNotPending));
+                return Err(Refusal::from(Errno::ESLURM_JOB_NOT_PENDING));
             }
             let mut names = list.split(',').filter(|name| !name.is_empty() && *name != "all");
             if let Some(name) = names.find(|name| federation.id_of(name).is_none()) {
                 let text = format!("{name} is not in federation {}", federation.name);
-                return Err(Refusal::new(Errno::InvalidClusterName, text));
+                return Err(Refusal::new(Errno::ESLURM_INVALID_CLUSTER_NAME, text));
             }
             origin.clusters = Some(list.to_owned()).filter(|list| !list.is_empty());
         }
@@ -304,11 +304,11 @@ impl Cluster {
         cluster: &str,
     ) -> Outcome {
         let is_pending = self.find_job(id)?.base == JobBase::Pending;
-        let (generation, mut origin) = self.origin(id).ok_or(Errno::JobNotFederated)?;
+        let (generation, mut origin) = self.origin(id).ok_or(Errno::ESLURM_JOB_NOT_FEDERATED)?;
         let member = self.federation().and_then(|federation| federation.id_of(cluster));
-        let member = member.ok_or(Errno::InvalidClusterName)?;
+        let member = member.ok_or(Errno::ESLURM_INVALID_CLUSTER_NAME)?;
         if !is_pending || origin.holder.is_some() {
-            return Err(Refusal::from(Errno::JobNotPending));
+            return Err(Refusal::from(Errno::ESLURM_JOB_NOT_PENDING));
         }
         origin.declined |= member_bit(member);
         self.put_origin(cx, id, (generation, origin));

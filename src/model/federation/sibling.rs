@@ -32,7 +32,7 @@ fn requeue_of(job: &Job) -> Stage {
         restarts: job.restarts,
         begin: job.spec.begin,
         hold: job.hold,
-        reason: (job.reason, job.reason_text.clone()),
+        reason: (job.reason, job.reason_text.to_string()),
         is_special_exit: job.flags.has(JobFlags::SPECIAL_EXIT),
     })))
 }
@@ -118,7 +118,7 @@ impl Cluster {
         self.remove_copy(cx, id);
         let added = admitted.and_then(|spec| {
             self.add_copy(cx, id, spec, offer).map_err(|refusal| match refusal.text.is_empty() {
-                true => format!("{:?}", refusal.errno),
+                true => refusal.errno.stored_name(),
                 false => refusal.text,
             })
         });
@@ -145,12 +145,12 @@ impl Cluster {
         let at = cx.at;
         if self.federation.offered >= self.settings.job_count_max.div_ceil(2) {
             let text = "other clusters' pending jobs fill half of MaxJobCount";
-            return Err(Refusal::new(Errno::MaxJobCount, text));
+            return Err(Refusal::new(Errno::ESLURM_MAX_JOB_COUNT, text));
         }
         let added = [&spec.requests.burst_buffer, &spec.requests.dependency];
         if spec.array.is_some() || spec.cron.is_some() || added.iter().any(|it| it.is_some()) {
             let text = "a copy cannot be an array, or have a dependency or a burst buffer";
-            return Err(Refusal::new(Errno::NotSupported, text));
+            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
         }
         let spec = self.would_accept(at, spec)?;
         let (by, partitions) =

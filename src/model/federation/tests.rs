@@ -236,7 +236,7 @@ fn a_requeued_job_is_offered_again_only_after_its_cleanup() {
     let job = grid.submit(1, |_| {});
     grid.runs_on(2, job);
     assert!(
-        matches!(grid.on(1).requeues(job), Reply::Refused(it) if it.errno == Errno::FederationLock)
+        matches!(grid.on(1).requeues(job), Reply::Refused(it) if it.errno == Errno::ESLURM_FED_JOB_LOCK)
     );
     assert_eq!(grid.on(2).requeues(job), Reply::Done);
     grid.sync();
@@ -288,8 +288,8 @@ fn viable_clusters_follow_names_features_and_states() {
     assert_eq!(errno(grid.viable(Some("B,other"), None)), Ok(0b010));
     assert_eq!(errno(grid.viable(Some("all"), Some("fa,fc"))), Ok(0b101));
     assert_eq!(errno(grid.viable(None, Some("!fa,fb"))), Ok(0b100));
-    assert_eq!(errno(grid.viable(None, Some("gpu"))), Err(Errno::InvalidClusterFeature));
-    assert_eq!(errno(grid.viable(Some("a"), Some("fb"))), Err(Errno::NoValidClusters));
+    assert_eq!(errno(grid.viable(None, Some("gpu"))), Err(Errno::ESLURM_INVALID_CLUSTER_FEATURE));
+    assert_eq!(errno(grid.viable(Some("a"), Some("fb"))), Err(Errno::ESLURM_FED_NO_VALID_CLUSTERS));
     grid.members.get_mut(&2).unwrap().state |= member_states::DRAIN;
     grid.members.get_mut(&3).unwrap().state = member_states::INACTIVE;
     assert_eq!(errno(grid.viable(None, None)), Ok(0b001));
@@ -447,7 +447,10 @@ fn inactive_and_draining_clusters_refuse_submissions() {
         let mut next = federation(1);
         next.members.get_mut(&1).unwrap().state = state;
         grid.act(1, FederationAct::Membership(Some(next)));
-        assert_eq!(grid.on(1).try_submit(spec()).unwrap_err().errno, Errno::SubmissionsDisabled);
+        assert_eq!(
+            grid.on(1).try_submit(spec()).unwrap_err().errno,
+            Errno::ESLURM_SUBMISSIONS_DISABLED
+        );
         assert_eq!(grid.tries(1, job), starts);
     }
 }

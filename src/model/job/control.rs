@@ -48,13 +48,13 @@ impl Cluster {
         match job.base {
             // Only a filter of `scancel --ctld` can select a part of a pending hetjob.
             JobBase::Pending if job.is_led() && !cx.is_for_component => {
-                Err(Refusal::from(Errno::NotWholeHetJob))
+                Err(Refusal::from(Errno::ESLURM_NOT_WHOLE_HET_JOB))
             }
             JobBase::Pending if kills => {
                 self.change_job(cx.at, id, |job, _| job.ended_by = Some(by.uid));
                 Ok(self.cancel_pending(cx, id, JobBase::Cancelled))
             }
-            JobBase::Pending => Err(Refusal::from(Errno::TransitionStateNoUpdate)),
+            JobBase::Pending => Err(Refusal::from(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE)),
             JobBase::Running | JobBase::Suspended if kills && whole => {
                 let unconfirmed = matches!(job.launch, Launch::Needed { .. });
                 flurm_base::sometimes!(unconfirmed, "a job was cancelled while it was launched");
@@ -65,8 +65,8 @@ impl Cluster {
                 Ok(Reply::Done)
             }
             JobBase::Running => self.send_signal(cx, id, signal, flags),
-            JobBase::Suspended => Err(Refusal::from(Errno::TransitionStateNoUpdate)),
-            _ => Err(Refusal::from(Errno::AlreadyDone)),
+            JobBase::Suspended => Err(Refusal::from(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE)),
+            _ => Err(Refusal::from(Errno::ESLURM_ALREADY_DONE)),
         }
     }
 
@@ -129,7 +129,7 @@ impl Cluster {
         self.change_job(cx.at, id, |job, _| {
             job.reason = Reason::Deadline;
             if is_current {
-                job.reason_text.clear();
+                job.reason_text = Box::default();
                 job.exit_status = if keeps_status { job.exit_status.max(1) } else { 1 };
             }
         });
@@ -180,7 +180,7 @@ impl Cluster {
         let busy = stops && job.flags.has(JobFlags::SIGNALING);
         if busy || job.signals.len() >= SIGNALS_MAX {
             let text = "earlier signals have not been delivered yet";
-            return Err(Refusal::new(Errno::TransitionStateNoUpdate, text));
+            return Err(Refusal::new(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE, text));
         }
         self.change_job(at, id, |job, _| {
             let sequence = job.signal_next;
@@ -196,11 +196,11 @@ impl Cluster {
     /// batch hetjob as a batch job, so it succeeds there without an effect.
     fn signal_missing_script(&self, job: &Job) -> Outcome {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return Err(Refusal::from(Errno::JobScriptMissing));
+            return Err(Refusal::from(Errno::ESLURM_JOB_SCRIPT_MISSING));
         }
         match job.het.as_ref().and_then(|het| self.jobs.get(&het.leader)) {
             Some(leader) if leader.is_batch() => Ok(Reply::Done),
-            _ => Err(Refusal::from(Errno::JobScriptMissing)),
+            _ => Err(Refusal::from(Errno::ESLURM_JOB_SCRIPT_MISSING)),
         }
     }
 
@@ -309,16 +309,16 @@ impl Cluster {
     pub(crate) fn check_requeue(&self, job: &Job) -> Result<(), Refusal> {
         let placed = job.partitions.iter().any(|name| self.partitions.contains_key(name));
         if !placed || job.spec.requeue != Some(true) {
-            return Err(Refusal::from(Errno::Disabled));
+            return Err(Refusal::from(Errno::ESLURM_DISABLED));
         }
         if job.is_led() {
-            return Err(Refusal::from(Errno::NotHetJobLeader));
+            return Err(Refusal::from(Errno::ESLURM_NOT_HET_JOB_LEADER));
         }
         if !job.is_batch() {
-            return Err(Refusal::from(Errno::BatchOnly));
+            return Err(Refusal::from(Errno::ESLURM_BATCH_ONLY));
         }
         if job.base == JobBase::Pending {
-            return Err(Refusal::from(Errno::JobPending));
+            return Err(Refusal::from(Errno::ESLURM_JOB_PENDING));
         }
         self.check_fenced(job)
     }

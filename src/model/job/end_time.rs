@@ -13,7 +13,9 @@ impl Job {
 
     /// Moves an `end` that follows from the job's start by what updates have added or removed.
     pub fn postponed(&self, end: Time) -> Time {
-        Time(end.0.saturating_add(self.spec.requests.details.end_offset.unwrap_or(0)))
+        Time::from_micros(
+            end.micros().saturating_add(self.spec.requests.details.end_offset.unwrap_or(0)),
+        )
     }
 
     /// Makes the running job end at `end` once it has `spec`.
@@ -24,7 +26,8 @@ impl Job {
         let minutes = i64::from(self.time_limit.or(0)) + (end.secs() - old.secs() + 30) / 60;
         let minutes = u32::try_from(minutes.max(1)).unwrap_or(u32::MAX).min(u32::MAX - 2);
         spec.time_limit = Some(Limit::Max(minutes));
-        let offset = end.0.saturating_sub((start + Span::secs(u64::from(minutes) * 60)).0);
+        let offset =
+            end.micros().saturating_sub((start + Span::secs(u64::from(minutes) * 60)).micros());
         spec.requests.details.set_end_offset(Some(offset));
     }
 
@@ -34,13 +37,13 @@ impl Job {
             return;
         }
         self.clear_end_offset();
-        let offset = self.time_limit_end().map(|end| now.0.saturating_sub(end.0));
+        let offset = self.time_limit_end().map(|end| now.micros().saturating_sub(end.micros()));
         self.details_mut().set_end_offset(offset);
     }
 
     /// As in Slurm, a running job whose limit is removed counts its time from `now`, also for a later limit.
     pub(super) fn count_unlimited_from(&mut self, now: Time) {
-        let offset = self.start.map(|start| now.0 - self.counts_from(start).0);
+        let offset = self.start.map(|start| now.micros() - self.counts_from(start).micros());
         self.details_mut().set_end_offset(offset);
     }
 
@@ -48,7 +51,7 @@ impl Job {
     pub(crate) fn count_time_limit_from(&mut self, now: Time) {
         let Some(start) = self.start.filter(|start| start.secs() < now.secs()) else { return };
         if self.time_limit_end().is_some() {
-            self.details_mut().set_end_offset(Some(now.0 - start.0));
+            self.details_mut().set_end_offset(Some(now.micros() - start.micros()));
         }
     }
 

@@ -21,13 +21,13 @@ pub(crate) struct Ending {
     pub(crate) base: JobBase,
     pub(crate) cause: EndCause,
     pub(crate) reason: Reason,
-    pub(crate) reason_text: String,
+    pub(crate) reason_text: Box<str>,
     pub(crate) exit_status: u32,
 }
 
 impl Ending {
     pub(crate) fn new(base: JobBase, cause: EndCause, reason: Reason) -> Self {
-        Self { base, cause, reason, reason_text: String::new(), exit_status: 0 }
+        Self { base, cause, reason, reason_text: Box::default(), exit_status: 0 }
     }
 
     pub(crate) fn requeue(reason: Reason) -> Self {
@@ -266,7 +266,7 @@ impl Cluster {
             job.accrue = job.eligible;
             if job.hold == Hold::None {
                 job.reason = if begin > at { Reason::BeginTime } else { Reason::None };
-                job.reason_text.clear();
+                job.reason_text = Box::default();
             }
             if lost {
                 hold_for(job, Reason::FailDownPartition, "its partition was removed");
@@ -418,7 +418,7 @@ impl Cluster {
         _ = self.requeue_job_from(cx, end.job, flags, None);
         if special_exit {
             // Only `scontrol requeuehold` describes the hold.
-            self.change_job(cx.at, end.job, |job, _| job.reason_text.clear());
+            self.change_job(cx.at, end.job, |job, _| job.reason_text = Box::default());
         }
     }
 
@@ -473,7 +473,8 @@ impl Cluster {
         };
         let mut ending = Ending::new(base, EndCause::Finished, reason);
         if reason == Reason::Signal {
-            ending.reason_text = format!("RaisedSignal:{signal}({})", self.signal_text(signal));
+            ending.reason_text =
+                format!("RaisedSignal:{signal}({})", self.signal_text(signal)).into();
         }
         ending.exit_status = status;
         ending
@@ -717,7 +718,7 @@ pub(crate) fn hold_for(job: &mut Job, reason: Reason, text: &str) {
     job.priority_fixed = false;
     job.hold = Hold::Admin;
     job.reason = reason;
-    job.reason_text = String::from(text);
+    job.reason_text = text.into();
     job.eligible = None;
 }
 

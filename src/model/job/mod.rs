@@ -315,7 +315,7 @@ crate::codec::split_record! {
         /// Why it is pending, or how it ended.
         pub reason: Reason,
         /// Description of the reason; may be empty.
-        pub reason_text: String,
+        pub reason_text: Box<str>,
         /// Scheduling priority; 0 while held.
         pub priority: u32,
         /// An operator set the priority explicitly, so it is not recalculated.
@@ -325,11 +325,15 @@ crate::codec::split_record! {
         /// The partition it runs or ran in; while pending, the first one requested.
         pub partition: PartitionName,
         /// All partitions it may start in. Never empty.
-        pub partitions: Vec<PartitionName>,
+        pub partitions: Box<[PartitionName]>,
         /// Effective time limit in minutes.
         pub time_limit: Limit,
+    }
+    shared {
         /// An operator set the time limit, so partition limits do not apply.
         pub time_limit_fixed: bool,
+    }
+    own {
         /// When it was submitted.
         pub submit: Time,
         /// `EligibleTime`; `None` while a hold or a dependency blocks the job.
@@ -423,7 +427,7 @@ crate::codec::split_record! {
     }
 }
 
-const _: () = assert!(size_of::<Job>() <= 192);
+const _: () = assert!(size_of::<Job>() <= 144);
 
 impl Job {
     /// The request, copied first if other jobs or versions of the state share it.

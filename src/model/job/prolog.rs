@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(ready(&mut fixture, job, "n2", 4022), Reply::Stale);
         fixture.epilog(job, "n1");
         fixture.epilog(job, "n2");
-        assert_eq!(fixture.job(job).reason_text, "launch failed requeued held");
+        assert_eq!(&*fixture.job(job).reason_text, "launch failed requeued held");
         assert_eq!(fixture.cluster.node("n2").unwrap().reason, "Prolog error");
     }
 

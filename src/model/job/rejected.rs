@@ -10,9 +10,9 @@ use crate::{CLUSTER_VERSION_DETAILS, Cluster, Errno, JobBase, JobSpec, Reason, R
 
 /// The errors of node selection. Any other refusal precedes the job's record.
 pub(crate) const ERRNOS: [Errno; 3] = [
-    Errno::RequestedNodeConfigUnavailable,
-    Errno::RequestedPartConfigUnavailable,
-    Errno::RequestedTopoConfigUnavailable,
+    Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE,
+    Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
+    Errno::ESLURM_REQUESTED_TOPO_CONFIG_UNAVAILABLE,
 ];
 
 impl JobSpec {
@@ -70,7 +70,7 @@ impl Cluster {
                 }
             }
             (job.reason, job.exit_status) = (Reason::BadConstraints, 1);
-            job.reason_text.clear();
+            job.reason_text = Box::default();
             if job.spec.rejection().is_some() {
                 // The record names the last partition and QOS that were tried.
                 let (partition, qos) = job.last_tried();

@@ -19,14 +19,14 @@ pub(crate) fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<Node
         let host = crate::job::lifecycle::batch_host(job);
         let has_host = !job.is_batch() || host.is_some_and(|host| list.contains(host));
         if list.is_empty() || !has_host || list.iter().any(|name| !names.contains(&name)) {
-            return Err(Refusal::from(Errno::InvalidNodeName));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_NODE_NAME));
         }
         stay.retain(|name| list.contains(name));
     }
     if let Some((count, _)) = changes.nodes {
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         if count == 0 || count > stay.len() {
-            return Err(Refusal::from(Errno::InvalidNodeCount));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_NODE_COUNT));
         }
         let host = crate::job::lifecycle::batch_host(job);
         stay.sort_by_key(|name| Some(*name) != host);
@@ -35,7 +35,7 @@ pub(crate) fn released_nodes(job: &Job, changes: &JobChanges) -> Result<Vec<Node
     if stay.len() < names.len() && job.lease().is_some() {
         let text =
             "a job with --requeue=expedite cannot shrink: its nodes renew each other's leases";
-        return Err(Refusal::new(Errno::NotSupported, text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     Ok(names.into_iter().filter(|name| !stay.contains(name)).cloned().collect())
 }

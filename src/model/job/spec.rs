@@ -466,7 +466,7 @@ crate::codec::split_record! {
     }
     own {
         /// The command line that submitted.
-        pub submit_line: Option<String>,
+        pub submit_line: Option<Box<str>>,
         /// Session id of the submitting shell.
         pub alloc_sid: u32,
     }
@@ -482,7 +482,7 @@ crate::codec::split_record! {
     }
 }
 
-const _: () = assert!(size_of::<JobSpec>() <= 120);
+const _: () = assert!(size_of::<JobSpec>() <= 112);
 
 impl JobSpec {
     /// Whether the job gets some of [`JobSpec::nodes_required`] and no other node, instead of all.

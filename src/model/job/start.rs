@@ -686,7 +686,7 @@ impl Job {
 
     pub(crate) fn set_pending_reason(&mut self, at: Time, reason: Reason) {
         (self.reason, self.last_sched) = (reason, Some(at));
-        self.reason_text.clear();
+        self.reason_text = Box::default();
     }
 
     pub(crate) fn begin_run(&mut self, at: Time, partition: &PartitionName, grant: Grant) {
@@ -699,7 +699,7 @@ impl Job {
             burst.enter(at, BurstStage::Before);
         }
         self.reason = Reason::None;
-        self.reason_text.clear();
+        self.reason_text = Box::default();
         self.partition = partition.clone();
         self.start = Some(at);
         self.last_sched = Some(at);

@@ -103,7 +103,7 @@ impl Cluster {
         spec: &JobSpec,
     ) -> Result<(JobSpec, Vec<PartitionName>, Option<crate::Dependencies>), Refusal> {
         if spec.array.is_some() {
-            return Err(Refusal::from(Errno::InvalidArray));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_ARRAY));
         }
         if let Some(federation) = self.federation() {
             federation.check_accepts_jobs()?;
@@ -132,7 +132,7 @@ impl Cluster {
         if self.index.jobs_with_tasks.saturating_add(more) > most {
             let text =
                 format!("job count would exceed MaxJobCount ({})", self.settings.job_count_max);
-            return Err(Refusal::new(Errno::MaxJobCount, text));
+            return Err(Refusal::new(Errno::ESLURM_MAX_JOB_COUNT, text));
         }
         Ok(())
     }
@@ -163,14 +163,13 @@ impl Cluster {
             base: JobBase::Pending,
             flags: JobFlags::default(),
             reason,
-            reason_text: String::new(),
+            reason_text: Box::default(),
             priority,
             priority_fixed: fixed.is_some(),
             hold: if held { Hold::User } else { Hold::None },
             partition: partitions[0].clone(),
-            partitions,
+            partitions: partitions.into(),
             time_limit: self.pending_time_limit(&spec),
-            time_limit_fixed: false,
             submit: at,
             eligible,
             accrue: eligible.filter(|_| !waits),
@@ -186,7 +185,8 @@ impl Cluster {
     fn partitions_for(&self, spec: &JobSpec) -> Result<Vec<PartitionName>, Refusal> {
         if spec.partitions.is_empty() {
             let default = self.partition_default();
-            let default = default.ok_or_else(|| Refusal::from(Errno::DefaultPartitionNotSet))?;
+            let default =
+                default.ok_or_else(|| Refusal::from(Errno::ESLURM_DEFAULT_PARTITION_NOT_SET))?;
             return Ok(vec![self.open_partition(&default.conf.name)]);
         }
         let names = self.known_partitions(&spec.partitions)?;
@@ -221,14 +221,14 @@ impl Cluster {
         for name in wanted {
             if !self.partitions.contains_key(name) {
                 let text = format!("invalid partition specified: {name}");
-                return Err(Refusal::new(Errno::InvalidPartitionName, text));
+                return Err(Refusal::new(Errno::ESLURM_INVALID_PARTITION_NAME, text));
             }
             if !names.contains(name) {
                 names.push(name.clone());
             }
         }
         if names.is_empty() {
-            return Err(Refusal::from(Errno::InvalidPartitionName));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_PARTITION_NAME));
         }
         Ok(names)
     }
@@ -337,7 +337,7 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         if let Some(partition) = partitions.iter().find(|partition| !partition.conf.state.takes()) {
             let text = format!("partition {} is not accepting jobs", partition.conf.name);
-            return Err(Refusal::new(Errno::PartitionNotAvail, text));
+            return Err(Refusal::new(Errno::ESLURM_PARTITION_NOT_AVAIL, text));
         }
         if spec.sharing == Some(crate::Sharing::Topology) && !self.settings.topology.is_flat() {
             self.require_version(crate::CLUSTER_VERSION_FABRIC, "--exclusive=topo")?;
@@ -355,7 +355,9 @@ impl Cluster {
     ) -> Result<(), Refusal> {
         match names.find(|name| self.nodes.get(*name).is_none_or(|node| node.removed)) {
             None => Ok(()),
-            Some(name) => Err(Refusal::new(Errno::InvalidNodeName, format!("unknown node {name}"))),
+            Some(name) => {
+                Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, format!("unknown node {name}")))
+            }
         }
     }
 
@@ -373,10 +375,10 @@ impl Cluster {
         let (size, cpus) = (&spec.size, cpus.min(per_node.saturating_mul(nodes)));
         if size.cpus_min > cpus {
             let text = format!("partition {name} has {cpus} CPUs");
-            return Some(Refusal::new(Errno::TooManyRequestedCpus, text));
+            return Some(Refusal::new(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS, text));
         }
         let text = format!("partition {name} has {nodes} nodes");
-        (size.nodes_min > nodes).then(|| Refusal::new(Errno::InvalidNodeCount, text))
+        (size.nodes_min > nodes).then(|| Refusal::new(Errno::ESLURM_INVALID_NODE_COUNT, text))
     }
 
     /// Allocates the next free job ID, wrapping from `MaxJobId` to `FirstJobId`. In a federation,
@@ -401,7 +403,7 @@ impl Cluster {
             }
             candidate = candidate.saturating_add(1);
         }
-        Err(Refusal::new(Errno::MaxJobCount, "no free job ID"))
+        Err(Refusal::new(Errno::ESLURM_MAX_JOB_COUNT, "no free job ID"))
     }
 
     /// The outcome of a submission for its retry.
@@ -422,7 +424,7 @@ impl Cluster {
         let keeps_recent = self.requests.len() <= RECENT_REQUESTS_MAX;
         for _ in 0..self.requests.len().saturating_sub(REQUESTS_MAX).min(EVICTIONS_MAX) {
             let (stored, _) =
-                *self.index.requests_by_age.get_min().expect("every request is indexed");
+                *self.index.requests_by_age.first().expect("every request is indexed");
             if keeps_recent && accepted.at < stored + REQUEST_AGE_MIN {
                 break;
             }
@@ -434,13 +436,14 @@ impl Cluster {
     pub(crate) fn purge_requests(&mut self, at: Time) {
         self.receipts.expire(at);
         self.submit_keys.expire(at);
-        while self.index.requests_by_age.get_min().is_some_and(|it| it.0 + REQUEST_AGE_MAX <= at) {
+        while self.index.requests_by_age.first().is_some_and(|it| it.0 + REQUEST_AGE_MAX <= at) {
             self.forget_oldest_request();
         }
     }
 
     pub(crate) fn forget_oldest_request(&mut self) {
-        if let Some((_, key)) = self.index.requests_by_age.remove_min() {
+        if let Some(&(at, key)) = self.index.requests_by_age.first() {
+            self.index.requests_by_age.remove(&(at, key));
             self.requests.remove(&key);
         }
     }
@@ -453,23 +456,23 @@ pub(crate) fn check_shape(spec: &JobSpec) -> Result<(), Refusal> {
         && most < size.nodes_min
     {
         let text = format!("maximum node count {most} is below the minimum {}", size.nodes_min);
-        return Err(Refusal::new(Errno::InvalidNodeCount, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_COUNT, text));
     }
     if let Some(most) = size.cpus_max
         && most < size.cpus_min
     {
         let text = format!("maximum CPU count {most} is below the minimum {}", size.cpus_min);
-        return Err(Refusal::new(Errno::InvalidCpuCount, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_CPU_COUNT, text));
     }
     let required = spec.nodes_required.len();
     let most = size.nodes_max.map_or(usize::MAX, |most| most as usize);
     if required > most && !spec.chooses_among_nodes() {
         let text = format!("{required} nodes are required and {most} allowed");
-        return Err(Refusal::new(Errno::InvalidNodeCount, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_COUNT, text));
     }
     if let Some(both) = spec.required_and_excluded() {
         let text = format!("node {both} is both required and excluded");
-        return Err(Refusal::new(Errno::InvalidNodeName, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, text));
     }
     Ok(())
 }
@@ -477,13 +480,13 @@ pub(crate) fn check_shape(spec: &JobSpec) -> Result<(), Refusal> {
 /// Refuses contradictory time limits and deadlines.
 pub(crate) fn check_times(at: Time, spec: &JobSpec) -> Result<(), Refusal> {
     if spec.time_limit == Some(Limit::Max(0)) {
-        return Err(Refusal::new(Errno::InvalidTimeLimit, "the time limit is zero"));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_TIME_LIMIT, "the time limit is zero"));
     }
     if let (Some(min), Some(Limit::Max(max))) = (spec.time_min, spec.time_limit)
         && min > max
     {
         let text = format!("--time-min ({min} minutes) exceeds the time limit ({max} minutes)");
-        return Err(Refusal::new(Errno::InvalidTimeMinLimit, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_TIME_MIN_LIMIT, text));
     }
     let Some(deadline) = spec.deadline else { return Ok(()) };
     let earliest = spec.begin.map_or(at, |begin| begin.max(at));
@@ -493,8 +496,8 @@ pub(crate) fn check_times(at: Time, spec: &JobSpec) -> Result<(), Refusal> {
     });
     let end = earliest + Span::secs(u64::from(minutes.unwrap_or(0)) * 60);
     let errno = match spec.time_min {
-        Some(_) if deadline >= at => Errno::InvalidTimeMinLimit,
-        Some(_) | None => Errno::InvalidTimeLimit,
+        Some(_) if deadline >= at => Errno::ESLURM_INVALID_TIME_MIN_LIMIT,
+        Some(_) | None => Errno::ESLURM_INVALID_TIME_LIMIT,
     };
     if end > deadline {
         return Err(Refusal::new(errno, "the job cannot finish before its deadline"));

@@ -94,13 +94,16 @@ fn invalid_submissions_get_slurms_errno() {
     };
     type Case = (fn(&mut JobSpec), Errno);
     let cases: [Case; 7] = [
-        (|s| s.partitions = vec![PartitionName::from("none")], Errno::InvalidPartitionName),
-        (|s| s.nodes_required = vec![name("n9")], Errno::InvalidNodeName),
-        (|s| s.time_limit = Some(Limit::Max(0)), Errno::InvalidTimeLimit),
-        (|s| s.time_min = Some(61), Errno::InvalidTimeMinLimit),
-        (|s| (s.size.nodes_min, s.size.nodes_max) = (3, Some(2)), Errno::InvalidNodeCount),
-        (|s| (s.size.cpus_min, s.size.cpus_max) = (3, Some(2)), Errno::InvalidCpuCount),
-        (|s| s.deadline = Some(Time::from_secs(1_000_100)), Errno::InvalidTimeLimit),
+        (
+            |s| s.partitions = vec![PartitionName::from("none")],
+            Errno::ESLURM_INVALID_PARTITION_NAME,
+        ),
+        (|s| s.nodes_required = vec![name("n9")], Errno::ESLURM_INVALID_NODE_NAME),
+        (|s| s.time_limit = Some(Limit::Max(0)), Errno::ESLURM_INVALID_TIME_LIMIT),
+        (|s| s.time_min = Some(61), Errno::ESLURM_INVALID_TIME_MIN_LIMIT),
+        (|s| (s.size.nodes_min, s.size.nodes_max) = (3, Some(2)), Errno::ESLURM_INVALID_NODE_COUNT),
+        (|s| (s.size.cpus_min, s.size.cpus_max) = (3, Some(2)), Errno::ESLURM_INVALID_CPU_COUNT),
+        (|s| s.deadline = Some(Time::from_secs(1_000_100)), Errno::ESLURM_INVALID_TIME_LIMIT),
     ];
     for (change, expected) in cases {
         assert_eq!(errno(fixture.try_submit(with(change))), expected);
@@ -120,11 +123,11 @@ fn partition_limits_follow_enforce_part_limits() {
     let mut strict = config(2);
     strict.settings.enforce_part_limits = EnforcePartLimits::All;
     fixture.configure(strict);
-    assert_eq!(errno(fixture.try_submit(long.clone())), Errno::InvalidTimeLimit);
+    assert_eq!(errno(fixture.try_submit(long.clone())), Errno::ESLURM_INVALID_TIME_LIMIT);
     let both = ["short", "main"].map(PartitionName::from).to_vec();
     assert_eq!(
         errno(fixture.try_submit(job_spec! { partitions: both.clone(), ..long.clone() })),
-        Errno::InvalidTimeLimit
+        Errno::ESLURM_INVALID_TIME_LIMIT
     );
     let mut any = config(2);
     any.settings.enforce_part_limits = EnforcePartLimits::Any;
@@ -139,7 +142,7 @@ fn the_cluster_takes_no_more_jobs_than_configured() {
     small.settings.job_count_max = 1;
     fixture.configure(small);
     fixture.submits();
-    assert_eq!(errno(fixture.try_submit(spec())), Errno::MaxJobCount);
+    assert_eq!(errno(fixture.try_submit(spec())), Errno::ESLURM_MAX_JOB_COUNT);
 }
 
 #[test]
@@ -153,7 +156,7 @@ fn job_ids_wrap_and_skip_those_in_use() {
     fixture.passes(300);
     fixture.apply(&Operation::Purge.at(fixture.now));
     assert_eq!(fixture.try_submit(spec()), Ok(JobId(2)));
-    assert_eq!(errno(fixture.try_submit(spec())), Errno::MaxJobCount);
+    assert_eq!(errno(fixture.try_submit(spec())), Errno::ESLURM_MAX_JOB_COUNT);
 }
 
 #[test]
@@ -260,7 +263,7 @@ fn a_status_decides_how_a_job_ended() {
         fixture.epilog(job, "n1");
         assert_eq!(fixture.state(job), state);
         let job = fixture.job(job);
-        assert_eq!((job.reason, job.reason_text.as_str()), (reason, text));
+        assert_eq!((job.reason, &*job.reason_text), (reason, text));
         assert_eq!(job.exit_status, status);
     }
 }
@@ -345,8 +348,8 @@ fn cancelling_a_pending_job_ends_it_at_once() {
     let job = fixture.submits();
     assert_eq!(fixture.cancels(job, ALICE), Reply::Done);
     assert_eq!(fixture.state(job), "Cancelled");
-    assert_eq!(refused(fixture.cancels(job, ALICE)), Errno::AlreadyDone);
-    assert_eq!(refused(fixture.cancels(JobId(9), ALICE)), Errno::InvalidJobId);
+    assert_eq!(refused(fixture.cancels(job, ALICE)), Errno::ESLURM_ALREADY_DONE);
+    assert_eq!(refused(fixture.cancels(JobId(9), ALICE)), Errno::ESLURM_INVALID_JOB_ID);
 }
 
 #[test]
@@ -365,18 +368,18 @@ fn cancelling_before_the_launch_is_confirmed_still_asks_the_node() {
 fn a_signal_is_an_order_until_it_is_delivered() {
     let mut fixture = Fixture::new(1);
     let job = fixture.runs("n1");
-    let kill = |signal| Operation::Kill { job, by: ALICE, signal, flags: 0 }.at(Time(0));
+    let kill = |signal| Operation::Kill { job, by: ALICE, signal, flags: 0 }.at(Time::EPOCH);
     assert_eq!(fixture.apply(&kill(10)).reply, Reply::Done);
     assert_eq!(fixture.orders(), ["signal 1 10"]);
     let attempt = fixture.attempt(job);
-    let delivered = Operation::SignalDelivered { job, attempt, sequence: 0 }.at(Time(0));
+    let delivered = Operation::SignalDelivered { job, attempt, sequence: 0 }.at(Time::EPOCH);
     assert_eq!(fixture.apply(&delivered).reply, Reply::Done);
     assert_eq!(fixture.apply(&delivered).reply, Reply::Stale);
     assert_eq!(fixture.orders(), [""; 0]);
     for _ in 0..crate::job::control::SIGNALS_MAX {
         assert_eq!(fixture.apply(&kill(10)).reply, Reply::Done);
     }
-    assert_eq!(refused(fixture.apply(&kill(10)).reply), Errno::TransitionStateNoUpdate);
+    assert_eq!(refused(fixture.apply(&kill(10)).reply), Errno::ESLURM_TRANSITION_STATE_NO_UPDATE);
     fixture.cancels(job, ALICE);
     assert_eq!(fixture.orders(), ["terminate 1 n1 Killed"], "signals give way to the end");
 }
@@ -418,11 +421,11 @@ fn an_ended_job_can_be_run_again() {
     fixture.epilog(job, "n1");
     assert_eq!(fixture.requeues(job), Reply::Done);
     assert_eq!(fixture.state(job), "Pending");
-    assert_eq!(refused(fixture.requeues(job)), Errno::JobPending);
+    assert_eq!(refused(fixture.requeues(job)), Errno::ESLURM_JOB_PENDING);
     let fixed = fixture.try_submit(job_spec! { requeue: Some(false), ..spec() }).expect("accepted");
-    assert_eq!(refused(fixture.requeues(fixed)), Errno::Disabled);
+    assert_eq!(refused(fixture.requeues(fixed)), Errno::ESLURM_DISABLED);
     let plain = fixture.try_submit(JobSpec { batch: None, ..spec() }).expect("accepted");
-    assert_eq!(refused(fixture.requeues(plain)), Errno::BatchOnly);
+    assert_eq!(refused(fixture.requeues(plain)), Errno::ESLURM_BATCH_ONLY);
 }
 
 #[test]
@@ -435,7 +438,7 @@ fn a_job_requeued_with_a_hold_waits_for_its_release() {
     assert_eq!(fixture.state(job), "Pending");
     let held = fixture.job(job);
     assert_eq!((held.priority, held.reason), (0, Reason::HeldUser));
-    assert_eq!(held.reason_text, "job requeued in held state");
+    assert_eq!(&*held.reason_text, "job requeued in held state");
     assert_eq!(fixture.releases(job, ALICE), Reply::Done);
     assert_eq!(fixture.job(job).reason, Reason::None);
 }
@@ -446,7 +449,7 @@ fn a_user_cannot_release_an_administrators_hold() {
     let job = fixture.submits();
     fixture.holds(job, ROOT);
     assert_eq!(fixture.job(job).reason, Reason::HeldAdmin);
-    assert_eq!(refused(fixture.releases(job, ALICE)), Errno::AccessDenied);
+    assert_eq!(refused(fixture.releases(job, ALICE)), Errno::ESLURM_ACCESS_DENIED);
     assert_eq!(fixture.holds(job, ALICE), Reply::Done);
     assert_eq!(fixture.job(job).hold, Hold::Admin, "a user's hold does not weaken it");
     assert_eq!(fixture.releases(job, ROOT), Reply::Done);
@@ -463,14 +466,14 @@ fn a_user_may_lower_a_priority_and_a_time_limit_but_not_raise_them() {
     let priority = |p| JobChanges { priority: Some(PriorityChange::Set(p)), ..Default::default() };
     let limit = |m| JobChanges { time_limit: Some(Limit::Max(m)), ..Default::default() };
     assert_eq!(fixture.updates(job, ALICE, priority(5)), Reply::Done);
-    assert_eq!(refused(fixture.updates(job, ALICE, priority(6))), Errno::AccessDenied);
+    assert_eq!(refused(fixture.updates(job, ALICE, priority(6))), Errno::ESLURM_ACCESS_DENIED);
     assert_eq!(fixture.updates(job, ALICE, limit(30)), Reply::Done);
-    assert_eq!(refused(fixture.updates(job, ALICE, limit(31))), Errno::AccessDenied);
+    assert_eq!(refused(fixture.updates(job, ALICE, limit(31))), Errno::ESLURM_ACCESS_DENIED);
     assert_eq!(fixture.job(job).time_limit, Limit::Max(30));
     assert_eq!(fixture.updates(job, ROOT, limit(10_000)), Reply::Done);
     let waiting = fixture.submits();
     assert_eq!(fixture.updates(waiting, ALICE, limit(120)), Reply::Done, "the partition allows it");
-    assert_eq!(refused(fixture.updates(waiting, ALICE, limit(121))), Errno::AccessDenied);
+    assert_eq!(refused(fixture.updates(waiting, ALICE, limit(121))), Errno::ESLURM_ACCESS_DENIED);
 }
 
 #[test]
@@ -483,14 +486,14 @@ fn a_refused_change_leaves_every_field_alone() {
         partitions: Some(vec![PartitionName::from("none")]),
         ..JobChanges::default()
     };
-    assert_eq!(refused(fixture.updates(job, ALICE, changes)), Errno::InvalidPartitionName);
+    assert_eq!(refused(fixture.updates(job, ALICE, changes)), Errno::ESLURM_INVALID_PARTITION_NAME);
     assert_eq!(*fixture.job(job), before);
 }
 
 #[test]
 fn resource_requests_change_only_while_pending() {
     // From version 22, not even the comment of a finished job changes, as in Slurm.
-    let finished = Reply::Refused(Errno::JobFinished.into());
+    let finished = Reply::Refused(Errno::ESLURM_JOB_FINISHED.into());
     for (version, commented) in [(21, Reply::Done), (crate::FORMAT_VERSION, finished)] {
         let mut fixture = Fixture::at(version, 2);
         let job = fixture.submits();
@@ -499,7 +502,7 @@ fn resource_requests_change_only_while_pending() {
         assert_eq!(fixture.job(job).spec.size.nodes_min, 2);
         fixture.starts(job, &["n1", "n2"]);
         let tasks = JobChanges { tasks: Some(2), ..JobChanges::default() };
-        assert_eq!(refused(fixture.updates(job, ALICE, tasks)), Errno::JobNotPending);
+        assert_eq!(refused(fixture.updates(job, ALICE, tasks)), Errno::ESLURM_JOB_NOT_PENDING);
         let comment = JobChanges { comment: Some(String::from("x")), ..JobChanges::default() };
         fixture.launches(job, "n1");
         fixture.ends(job, "n1", 0);
@@ -508,7 +511,7 @@ fn resource_requests_change_only_while_pending() {
         assert_eq!(fixture.state(job), "Completed");
         assert_eq!(fixture.updates(job, ALICE, comment), commented);
         let renamed = JobChanges { name: Some(String::from("x")), ..JobChanges::default() };
-        assert_eq!(refused(fixture.updates(job, ALICE, renamed)), Errno::JobFinished);
+        assert_eq!(refused(fixture.updates(job, ALICE, renamed)), Errno::ESLURM_JOB_FINISHED);
     }
 }
 
@@ -527,7 +530,7 @@ fn a_failed_prolog_drains_the_node_and_holds_the_job() {
     assert_eq!(node.reason, "Prolog error");
     assert_eq!(fixture.apply(&failed(4022)).reply, Reply::Stale);
     fixture.epilog(job, "n1");
-    assert_eq!(fixture.job(job).reason_text, "launch failed requeued held");
+    assert_eq!(&*fixture.job(job).reason_text, "launch failed requeued held");
 }
 
 #[test]
@@ -773,12 +776,18 @@ fn top_reorders_jobs_of_the_same_user() {
         assert_eq!(queue(&fixture), [3, 2, 1, 4, 5]);
         assert_eq!(fixture.job(jobs[2]).spec.nice, nice);
         assert!(fixture.job(jobs[0]).spec.nice > 0);
-        let denied = Reply::Refused(Errno::AccessDenied.into());
+        let denied = Reply::Refused(Errno::ESLURM_ACCESS_DENIED.into());
         assert_eq!(fixture.tops(ALICE, &[bobs]), denied);
         fixture.holds(jobs[3], ALICE);
-        assert_eq!(fixture.tops(ALICE, &[jobs[3]]), Reply::Refused(Errno::JobHeld.into()));
+        assert_eq!(fixture.tops(ALICE, &[jobs[3]]), Reply::Refused(Errno::ESLURM_JOB_HELD.into()));
         fixture.starts(jobs[2], &["n1"]);
-        assert_eq!(fixture.tops(ALICE, &[jobs[2]]), Reply::Refused(Errno::JobNotPending.into()));
-        assert_eq!(fixture.tops(ROOT, &[JobId(99)]), Reply::Refused(Errno::InvalidJobId.into()));
+        assert_eq!(
+            fixture.tops(ALICE, &[jobs[2]]),
+            Reply::Refused(Errno::ESLURM_JOB_NOT_PENDING.into())
+        );
+        assert_eq!(
+            fixture.tops(ROOT, &[JobId(99)]),
+            Reply::Refused(Errno::ESLURM_INVALID_JOB_ID.into())
+        );
     }
 }

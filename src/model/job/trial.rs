@@ -272,7 +272,7 @@ impl Cluster {
         let members = conf.nodes.iter().filter_map(|name| self.node(name));
         match members.filter(|node| suits(node)).take(least).count() == least {
             true => Ok(least),
-            false => Err(Errno::RequestedNodeConfigUnavailable.into()),
+            false => Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into()),
         }
     }
 
@@ -329,7 +329,7 @@ impl Cluster {
     ) -> impl Iterator<Item = &Reservation> + use<'_> {
         let until = match spec.time_limit.unwrap_or(conf.time_max) {
             Limit::Max(minutes) => at + flurm_base::Span::secs(u64::from(minutes) * 60),
-            Limit::Unlimited => Time(i64::MAX),
+            Limit::Unlimited => Time::MAX,
         };
         self.reservations().filter(move |one| one.overlaps(at, until))
     }

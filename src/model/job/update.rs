@@ -74,7 +74,7 @@ impl Cluster {
             if let Some(names) = partitions {
                 job.partition = names[0].clone();
                 job.spec_mut().partitions = names.clone();
-                job.partitions = names;
+                job.partitions = names.into();
             }
             if let Some(limit) = time_limit {
                 job.time_limit = limit;
@@ -100,7 +100,7 @@ impl Cluster {
         mut spec: JobSpec,
     ) -> Result<JobSpec, Refusal> {
         if changes.core_spec.is_some() && !self.settings.core_spec_by_jobs {
-            return Err(Refusal::from(Errno::AccessDenied));
+            return Err(Refusal::from(Errno::ESLURM_ACCESS_DENIED));
         }
         if changes.mcs_label.is_some() {
             self.resolve_mcs_label(&mut spec)?;
@@ -129,7 +129,7 @@ impl Cluster {
 
     /// Checks that every requested GRES is in `GresTypes`.
     pub(crate) fn check_gres_types(&self, spec: &JobSpec) -> Result<(), Refusal> {
-        let refuse = |text: String| Refusal::new(Errno::InvalidGres, text);
+        let refuse = |text: String| Refusal::new(Errno::ESLURM_INVALID_GRES, text);
         let requested = match self.version() < CLUSTER_VERSION_SHAPES {
             true => GresRequest::of(&spec.requests, &spec.size).map_err(|fault| refuse(fault.0))?,
             false => crate::shape::request::gres_requests(spec),
@@ -174,7 +174,7 @@ impl Cluster {
                     job.priority = priority;
                     job.priority_fixed = false;
                     job.flags.set(JobFlags::REQUEUE_HOLD | JobFlags::SPECIAL_EXIT, false);
-                    job.reason_text.clear();
+                    job.reason_text = Box::default();
                     if job.base == JobBase::Pending {
                         let depends = job.dependency_reason(at);
                         job.reason = depends.unwrap_or(Reason::None);
@@ -224,7 +224,7 @@ fn reset_pending_reason(job: &mut Job, at: Time) {
     let free = if begin.is_some() { Reason::BeginTime } else { Reason::None };
     let depends = job.dependency_reason(at);
     job.reason = depends.unwrap_or(free);
-    job.reason_text.clear();
+    job.reason_text = Box::default();
     job.eligible = begin.or(job.eligible).or(Some(at)).filter(|_| depends.is_none());
 }
 

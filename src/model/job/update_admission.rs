@@ -48,12 +48,12 @@ impl JobChanges {
 impl Job {
     /// The spec that the job would have after an update.
     pub fn updated_spec(&self, changes: &JobChanges) -> JobSpec {
-        let partitions = changes.partitions.as_ref().unwrap_or(&self.partitions).clone();
+        let partitions = changes.partitions.as_deref().unwrap_or(&self.partitions).to_vec();
         job_spec! { partitions, ..changed_spec(self, changes) }
     }
 
     /// The error for an update that only a pending job accepts.
     pub fn not_pending(&self) -> Errno {
-        if self.is_finished() { Errno::JobFinished } else { Errno::JobNotPending }
+        if self.is_finished() { Errno::ESLURM_JOB_FINISHED } else { Errno::ESLURM_JOB_NOT_PENDING }
     }
 }

@@ -128,13 +128,16 @@ impl Cluster {
     /// A finished task follows `ArrayTaskThrottle`, because it may be requeued. As in Slurm, only
     /// the record with the array's ID reports success.
     fn throttle_finished(&mut self, cx: &mut Context<'_>, id: JobId, most: u32) -> Outcome {
-        let array =
-            self.jobs[&id].array.as_ref().map(|array| array.job).ok_or(Errno::JobFinished)?;
+        let array = self.jobs[&id]
+            .array
+            .as_ref()
+            .map(|array| array.job)
+            .ok_or(Errno::ESLURM_JOB_FINISHED)?;
         self.change_job(cx.at, id, |job, _| {
             job.array.iter_mut().for_each(|array| array.running_max = (most > 0).then_some(most));
         });
         cx.events.push(Event::JobChanged(id));
-        if array == id { Ok(Reply::Done) } else { Err(Errno::JobFinished.into()) }
+        if array == id { Ok(Reply::Done) } else { Err(Errno::ESLURM_JOB_FINISHED.into()) }
     }
 
     fn update_priority(

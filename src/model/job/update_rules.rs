@@ -25,7 +25,7 @@ impl Job {
         };
         changes.nice.take_if(|_| is_fixed);
         changes.tasks.take_if(|tasks| spec.size.tasks == Some(*tasks));
-        changes.partitions.take_if(|names| *names == self.partitions);
+        changes.partitions.take_if(|names| *names == *self.partitions);
         if self.base == JobBase::Pending {
             changes.account.take_if(|name| spec.account.as_ref() == Some(&*name));
             changes
@@ -96,13 +96,16 @@ impl Cluster {
         let moves = changes.moves_job() || changes.mcs_label.is_some();
         let is_suspended = job.base == JobBase::Suspended;
         first_error([
-            (job.is_cron(), Errno::CannotModifyCronJob),
-            (job.base.is_terminal(), Errno::JobFinished),
-            (job.is_expediting() && !by.privileged, Errno::NotSupported),
-            (changes.admin_comment.is_some() && !by.privileged, Errno::AccessDenied),
-            (runs && (moves || changes.resets_accrual()), Errno::JobNotPending),
-            (runs && changes.nodes_excluded.is_some(), Errno::JobNotPending),
-            (is_suspended && changes.reservation.is_some(), Errno::JobNotPendingNorRunning),
+            (job.is_cron(), Errno::ESLURM_CANNOT_MODIFY_CRON_JOB),
+            (job.base.is_terminal(), Errno::ESLURM_JOB_FINISHED),
+            (job.is_expediting() && !by.privileged, Errno::ESLURM_NOT_SUPPORTED),
+            (changes.admin_comment.is_some() && !by.privileged, Errno::ESLURM_ACCESS_DENIED),
+            (runs && (moves || changes.resets_accrual()), Errno::ESLURM_JOB_NOT_PENDING),
+            (runs && changes.nodes_excluded.is_some(), Errno::ESLURM_JOB_NOT_PENDING),
+            (
+                is_suspended && changes.reservation.is_some(),
+                Errno::ESLURM_JOB_NOT_PENDING_NOR_RUNNING,
+            ),
         ])?;
         self.check_nodes_exist(
             changes.nodes_required.iter().chain(&changes.nodes_excluded).flatten(),
@@ -139,12 +142,21 @@ impl Cluster {
             end.zip(job.time_limit_end()).is_some_and(|(new, old)| new.secs() >= old.secs());
         let is_past = |time: Option<Time>| time.is_some_and(|time| time.secs() < at.secs());
         first_error([
-            (is_preempted && changes.time_limit.is_some(), Errno::JobFinished),
-            (limit > job.time_limit && !may_raise, Errno::AccessDenied),
-            (minimum.is_some_and(|it| Limit::Max(it) > limit), Errno::InvalidTimeMinLimit),
-            (end.is_some() && (job.base != JobBase::Running || is_preempted), Errno::JobNotRunning),
-            (is_past(end) || is_past(changes.deadline), Errno::InvalidTimeValue),
-            ((extends || changes.deadline.is_some()) && !by.privileged, Errno::AccessDenied),
+            (is_preempted && changes.time_limit.is_some(), Errno::ESLURM_JOB_FINISHED),
+            (limit > job.time_limit && !may_raise, Errno::ESLURM_ACCESS_DENIED),
+            (
+                minimum.is_some_and(|it| Limit::Max(it) > limit),
+                Errno::ESLURM_INVALID_TIME_MIN_LIMIT,
+            ),
+            (
+                end.is_some() && (job.base != JobBase::Running || is_preempted),
+                Errno::ESLURM_JOB_NOT_RUNNING,
+            ),
+            (is_past(end) || is_past(changes.deadline), Errno::ESLURM_INVALID_TIME_VALUE),
+            (
+                (extends || changes.deadline.is_some()) && !by.privileged,
+                Errno::ESLURM_ACCESS_DENIED,
+            ),
         ])
     }
 
@@ -161,19 +173,19 @@ impl Cluster {
             None | Some(PriorityChange::Hold { .. }) => {}
             Some(PriorityChange::Release) => {
                 let is_own = job.hold == Hold::User || job.reason == Reason::ReservationDeleted;
-                first_error([(is_held && !is_own && !by.privileged, Errno::AccessDenied)])?;
-                self.known_partitions(changes.partitions.as_ref().unwrap_or(&job.partitions))?;
+                first_error([(is_held && !is_own && !by.privileged, Errno::ESLURM_ACCESS_DENIED)])?;
+                self.known_partitions(changes.partitions.as_deref().unwrap_or(&job.partitions))?;
             }
             Some(PriorityChange::Set(priority)) => {
                 let rises = || priority > PriorityCalculator::new(self, at).priority(job);
                 first_error([
-                    (self.has_no_priority(job), Errno::JobHeld),
-                    (!by.privileged && rises(), Errno::AccessDenied),
+                    (self.has_no_priority(job), Errno::ESLURM_JOB_HELD),
+                    (!by.privileged && rises(), Errno::ESLURM_ACCESS_DENIED),
                 ])?;
             }
         }
         let is_negative = changes.nice.is_some_and(|nice| nice < 0 && nice != job.spec.nice);
-        first_error([(is_negative && !by.privileged, Errno::AccessDenied)])
+        first_error([(is_negative && !by.privileged, Errno::ESLURM_ACCESS_DENIED)])
     }
 
     fn check_placement_fields(
@@ -185,8 +197,8 @@ impl Cluster {
         if changes.memory.is_some() && job.base == JobBase::Running {
             let text = "the memory of a running job cannot be changed";
             return Err(match self.settings.programs.has(prolog_flags::CONTAIN) {
-                true => Refusal::new(Errno::NotSupported, text),
-                false => Errno::ExternOnly.into(),
+                true => Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text),
+                false => Errno::ESLURM_EXTERN_ONLY.into(),
             });
         }
         let texts = [
@@ -214,16 +226,16 @@ impl Cluster {
             || changes.begin.is_some();
         let is_suspended = job.base == JobBase::Suspended;
         first_error([
-            (needs_pending && job.base != JobBase::Pending, Errno::JobNotPending),
-            (needs_operator && !by.privileged, Errno::AccessDenied),
-            (changes.licenses.is_some() && is_suspended, Errno::JobNotPendingNorRunning),
+            (needs_pending && job.base != JobBase::Pending, Errno::ESLURM_JOB_NOT_PENDING),
+            (needs_operator && !by.privileged, Errno::ESLURM_ACCESS_DENIED),
+            (changes.licenses.is_some() && is_suspended, Errno::ESLURM_JOB_NOT_PENDING_NOR_RUNNING),
             (
                 changes.licenses.as_ref().is_some_and(|list| !list.is_empty())
                     && job.base == JobBase::Running
                     && !by.privileged,
-                Errno::AccessDenied,
+                Errno::ESLURM_ACCESS_DENIED,
             ),
-            (changes.site_factor.is_some() && !by.privileged, Errno::AccessDenied),
+            (changes.site_factor.is_some() && !by.privileged, Errno::ESLURM_ACCESS_DENIED),
         ])
     }
 }
@@ -239,12 +251,12 @@ fn check_counts(job: &Job, changes: &JobChanges) -> Result<(), Refusal> {
     first_error([
         (
             runs && (changes.tasks.is_some() || counted != TresChanges::default()),
-            Errno::JobNotPending,
+            Errno::ESLURM_JOB_NOT_PENDING,
         ),
-        (runs && grows, Errno::NotSupported),
-        (runs && (sets_cpus || is_range), Errno::JobNotPending),
-        (changes.cpus.is_some_and(|(least, _)| least == 0), Errno::InvalidCpuCount),
-        (changes.nodes.is_some_and(|(least, _)| least == 0), Errno::InvalidNodeCount),
-        (changes.tasks == Some(0), Errno::BadTaskCount),
+        (runs && grows, Errno::ESLURM_NOT_SUPPORTED),
+        (runs && (sets_cpus || is_range), Errno::ESLURM_JOB_NOT_PENDING),
+        (changes.cpus.is_some_and(|(least, _)| least == 0), Errno::ESLURM_INVALID_CPU_COUNT),
+        (changes.nodes.is_some_and(|(least, _)| least == 0), Errno::ESLURM_INVALID_NODE_COUNT),
+        (changes.tasks == Some(0), Errno::ESLURM_BAD_TASK_COUNT),
     ])
 }

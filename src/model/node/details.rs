@@ -68,7 +68,7 @@ impl Cluster {
         let mut nodes = details.external_nodes.iter().filter_map(|name| self.nodes.get(name));
         let Some(node) = nodes.find(|node| !self.may_become_external(node)) else { return Ok(()) };
         let text = format!("node {} must be idle to get State=EXTERNAL", node.conf.name);
-        Err(Refusal::new(Errno::NodesBusy, text))
+        Err(Refusal::new(Errno::ESLURM_NODES_BUSY, text))
     }
 
     fn may_become_external(&self, node: &Node) -> bool {

@@ -25,16 +25,19 @@ impl Cluster {
         let names: BTreeSet<&NodeName> = confs.iter().map(|conf| &conf.name).collect();
         if let Some(known) = names.iter().find(|name| self.nodes.contains_key(**name)) {
             let text = format!("node {known} already exists");
-            return Err(Refusal::new(Errno::InvalidNodeName, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, text));
         }
         if confs.is_empty() || names.len() < confs.len() {
-            return Err(Refusal::new(Errno::InvalidNodeName, "each node needs a unique name"));
+            return Err(Refusal::new(
+                Errno::ESLURM_INVALID_NODE_NAME,
+                "each node needs a unique name",
+            ));
         }
         let most = self.settings.nodes_max;
         if most > 0 && self.nodes.len() + confs.len() > usize::try_from(most).unwrap_or(usize::MAX)
         {
             let text = format!("node count would exceed MaxNodeCount ({most})");
-            return Err(Refusal::new(Errno::InvalidNodeCount, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_COUNT, text));
         }
         let last = self.nodes.values().map(|node| node.index).max();
         for (index, conf) in (last.map_or(0, |last| last.saturating_add(1))..).zip(confs) {
@@ -65,12 +68,12 @@ impl Cluster {
         let node = self.find_node(name)?;
         if !node.flags.has(NodeFlags::DYNAMIC_NORM) {
             let text = format!("{name} is in slurm.conf: remove it there and reconfigure");
-            return Err(Refusal::new(Errno::InvalidNodeState, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_STATE, text));
         }
         let reserved = self.reservations.values().any(|all| all.nodes.contains(name));
         let terminates = !node.orphans.is_empty() && node.loss.is_none();
         if !self.is_vacant(name) || terminates || reserved {
-            return Err(Refusal::from(Errno::NodesBusy));
+            return Err(Refusal::from(Errno::ESLURM_NODES_BUSY));
         }
         self.nodes.remove(name);
         self.node_details.remove(name);
@@ -169,7 +172,7 @@ mod tests {
             let (at, node) = (fixture.now, name(node));
             fixture.apply(&Operation::DeleteNode { node }.at(at)).reply
         };
-        assert_eq!(delete(&mut fixture, "d2"), Reply::Refused(Errno::NodesBusy.into()));
+        assert_eq!(delete(&mut fixture, "d2"), Reply::Refused(Errno::ESLURM_NODES_BUSY.into()));
         fixture.ends(job, "d2", 0);
         fixture.epilog(job, "d2");
         assert_eq!(delete(&mut fixture, "d2"), Reply::Done);

@@ -37,7 +37,7 @@ impl Cluster {
     /// Validates a `Gres` update. The count of a GRES with device files must stay the same or
     /// become zero (`_node_reconfig_test`).
     pub(crate) fn check_gres_change(&self, node: &Node, text: &str) -> Result<(), Refusal> {
-        let refuse = |text: String| Err(Refusal::new(Errno::InvalidGres, text));
+        let refuse = |text: String| Err(Refusal::new(Errno::ESLURM_INVALID_GRES, text));
         let wanted = match GresPart::read(text) {
             Ok(parts) => parts,
             Err(fault) => return refuse(fault.0),

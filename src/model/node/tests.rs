@@ -25,7 +25,7 @@ fn a_node_is_unknown_until_it_registers() {
     assert_eq!(state(&fixture, "n1"), 0);
     fixture.registers("n1", &[]);
     assert_eq!(state(&fixture, "n1"), 2);
-    assert_eq!(refused(fixture.registers("n9", &[])), Errno::InvalidNodeName);
+    assert_eq!(refused(fixture.registers("n9", &[])), Errno::ESLURM_INVALID_NODE_NAME);
 }
 
 #[test]
@@ -191,11 +191,11 @@ fn a_running_job_gives_nodes_back_for_good() {
     };
     assert_eq!(
         refused(update(&mut fixture, keep(Some(4), None))),
-        Errno::NotSupported,
+        Errno::ESLURM_NOT_SUPPORTED,
         "it cannot grow"
     );
     let without_host = keep(None, Some(&["n2"]));
-    assert_eq!(refused(update(&mut fixture, without_host)), Errno::InvalidNodeName);
+    assert_eq!(refused(update(&mut fixture, without_host)), Errno::ESLURM_INVALID_NODE_NAME);
     assert_eq!(update(&mut fixture, keep(None, Some(&["n1", "n3"]))), Reply::Done);
     assert_eq!(fixture.state(job), "Running");
     assert_eq!(fixture.orders(), ["terminate 1 n2 Killed"]);
@@ -283,7 +283,10 @@ fn an_operators_down_outlasts_registrations_unless_all_nodes_return() {
     assert_eq!(state(&fixture, "n1"), 2);
     let resumed = fixture.cluster.node("n1").expect("exists");
     assert!(resumed.reason.is_empty());
-    assert_eq!(refused(fixture.operator("n1", NodeStateChange::Resume)), Errno::InvalidNodeState);
+    assert_eq!(
+        refused(fixture.operator("n1", NodeStateChange::Resume)),
+        Errno::ESLURM_INVALID_NODE_STATE
+    );
 }
 
 #[test]
@@ -311,7 +314,10 @@ fn a_node_with_low_resources_is_drained() {
     assert!(node.flags.has(NodeFlags::DRAIN | NodeFlags::INVALID_REG));
     let reason = "Low RealMemory (reported:3999 < 100.00% of configured:4000)";
     assert_eq!(node.reason, reason);
-    assert_eq!(refused(fixture.operator("n1", NodeStateChange::Resume)), Errno::InvalidNodeState);
+    assert_eq!(
+        refused(fixture.operator("n1", NodeStateChange::Resume)),
+        Errno::ESLURM_INVALID_NODE_STATE
+    );
     fixture.registers("n1", &[]);
     assert_eq!(fixture.operator("n1", NodeStateChange::Resume), Reply::Done);
     assert!(fixture.cluster.node("n1").expect("exists").is_usable());
@@ -430,9 +436,9 @@ fn a_job_whose_partition_vanished_is_held_with_a_reason() {
     fixture.configure(fewer);
     let job = fixture.job(waiting);
     assert_eq!((job.hold, job.reason), (Hold::Admin, Reason::FailDownPartition));
-    assert_eq!(job.reason_text, "partition short was removed");
+    assert_eq!(&*job.reason_text, "partition short was removed");
     assert_eq!(fixture.job(other).hold, Hold::None, "another partition is left to it");
-    assert_eq!(refused(fixture.releases(waiting, ROOT)), Errno::InvalidPartitionName);
+    assert_eq!(refused(fixture.releases(waiting, ROOT)), Errno::ESLURM_INVALID_PARTITION_NAME);
     fixture.configure(config(2));
     assert_eq!(fixture.releases(waiting, ROOT), Reply::Done);
 }
@@ -448,7 +454,7 @@ fn a_running_job_survives_the_loss_of_its_partition() {
     fewer.partitions.pop();
     fixture.configure(fewer);
     assert_eq!(fixture.state(job), "Running");
-    assert_eq!(refused(fixture.requeues(job)), Errno::Disabled);
+    assert_eq!(refused(fixture.requeues(job)), Errno::ESLURM_DISABLED);
     fixture.times_out("n1");
     fixture.epilog(job, "n1");
     assert_eq!(fixture.state(job), "Pending");
@@ -462,7 +468,7 @@ fn a_job_that_requires_a_vanished_node_is_held() {
     let job = fixture.try_submit(job_spec! { nodes_required, ..spec() }).expect("accepted");
     fixture.configure(config(1));
     assert_eq!(fixture.job(job).reason, Reason::BadConstraints);
-    assert_eq!(fixture.job(job).reason_text, "node n2 was removed");
+    assert_eq!(&*fixture.job(job).reason_text, "node n2 was removed");
 }
 
 #[test]
@@ -471,10 +477,10 @@ fn a_configuration_that_contradicts_itself_is_refused_as_a_whole() {
     let before = fixture.cluster.clone();
     let mut twice = config(1);
     twice.nodes.push(twice.nodes[0].clone());
-    assert_eq!(refused(fixture.configure(twice)), Errno::InvalidNodeName);
+    assert_eq!(refused(fixture.configure(twice)), Errno::ESLURM_INVALID_NODE_NAME);
     let mut unknown = config(1);
     unknown.partitions[0].nodes.push(name("n9"));
-    assert_eq!(refused(fixture.configure(unknown)), Errno::InvalidNodeName);
+    assert_eq!(refused(fixture.configure(unknown)), Errno::ESLURM_INVALID_NODE_NAME);
     assert!(fixture.cluster == before);
 }
 
@@ -490,9 +496,9 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
         let (at, by, partition) = (fixture.now, ROOT, Box::new(conf.clone()));
         fixture.apply(&Operation::UpdatePartition { by, create, partition }.at(at)).reply
     };
-    assert_eq!(refused(update(&mut fixture, false, &conf)), Errno::InvalidPartitionName);
+    assert_eq!(refused(update(&mut fixture, false, &conf)), Errno::ESLURM_INVALID_PARTITION_NAME);
     assert_eq!(update(&mut fixture, true, &conf), Reply::Done);
-    assert_eq!(refused(update(&mut fixture, true, &conf)), Errno::InvalidPartitionName);
+    assert_eq!(refused(update(&mut fixture, true, &conf)), Errno::ESLURM_INVALID_PARTITION_NAME);
     fixture.configure(config(2));
     assert!(fixture.cluster.partition("new").is_some(), "a reconfiguration keeps it");
     let job = fixture.try_submit(job_spec! { partitions: vec![conf.name.clone()], ..spec() });
@@ -500,11 +506,11 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
         let (at, by, partition) = (fixture.now, ROOT, PartitionName::from("new"));
         fixture.apply(&Operation::DeletePartition { by, partition }.at(at)).reply
     };
-    assert_eq!(refused(delete(&mut fixture)), Errno::PartitionInUse);
+    assert_eq!(refused(delete(&mut fixture)), Errno::ESLURM_PARTITION_IN_USE);
     let job = job.expect("accepted");
     fixture.starts(job, &["n2"]);
     fixture.launches(job, "n2");
-    assert_eq!(refused(delete(&mut fixture)), Errno::PartitionInUse);
+    assert_eq!(refused(delete(&mut fixture)), Errno::ESLURM_PARTITION_IN_USE);
     fixture.cancels(job, ALICE);
     assert_eq!(fixture.state(job), "Cancelled+COMPLETING");
     assert_eq!(delete(&mut fixture), Reply::Done);
@@ -513,7 +519,7 @@ fn partitions_can_be_made_changed_and_deleted_by_hand() {
     let drained = PartitionConf { state: PartitionState::Drain, ..config(2).partitions[0].clone() };
     assert_eq!(update(&mut fixture, false, &drained), Reply::Done);
     let refusal = fixture.try_submit(spec()).expect_err("it takes no jobs");
-    assert_eq!(refusal.errno, Errno::PartitionNotAvail);
+    assert_eq!(refusal.errno, Errno::ESLURM_PARTITION_NOT_AVAIL);
     fixture.configure(config(2));
     let state = fixture.cluster.partition("main").expect("exists").conf.state;
     assert_eq!(state, PartitionState::Drain, "runtime updates are kept");
@@ -554,7 +560,7 @@ fn a_node_that_has_never_registered_is_not_responding_after_resume() {
     let mut fixture = Fixture::unconfigured(FORMAT_VERSION, Time::from_secs(1));
     fixture.configure(config(1));
     for change in [NodeStateChange::Idle, NodeStateChange::Future, NodeStateChange::Resume] {
-        assert_eq!(refused(fixture.operator("n1", change)), Errno::InvalidNodeState);
+        assert_eq!(refused(fixture.operator("n1", change)), Errno::ESLURM_INVALID_NODE_STATE);
     }
     fixture.operator("n1", NodeStateChange::Down);
     fixture.operator("n1", NodeStateChange::Resume);

@@ -30,7 +30,9 @@ impl Cluster {
         }
         if let Some(place) = &changes.topology {
             let put = self.settings.topology.put(name, place);
-            put.map_err(|text| Refusal::new(Errno::RequestedTopoConfigUnavailable, text))?;
+            put.map_err(|text| {
+                Refusal::new(Errno::ESLURM_REQUESTED_TOPO_CONFIG_UNAVAILABLE, text)
+            })?;
             self.reindex_tables();
         }
         self.apply_node_changes(cx, name, by.uid, changes, is_repeated);
@@ -139,7 +141,7 @@ impl Cluster {
         };
         // A removed node stays until its jobs are released, so it can still be fenced.
         let known = !node.removed || state == NodeStateChange::Down && node.loss.is_some();
-        if allowed && known { Ok(()) } else { Err(Refusal::from(Errno::InvalidNodeState)) }
+        if allowed && known { Ok(()) } else { Err(Refusal::from(Errno::ESLURM_INVALID_NODE_STATE)) }
     }
 }
 
@@ -225,7 +227,7 @@ fn check_features(node: &Node, changes: &NodeChanges) -> Result<(), Refusal> {
         None => Ok(()),
         Some(feature) => {
             let text = format!("{feature} is not among the available features");
-            Err(Refusal::new(Errno::ActiveFeatureNotSubset, text))
+            Err(Refusal::new(Errno::ESLURM_ACTIVE_FEATURE_NOT_SUBSET, text))
         }
     }
 }

@@ -41,10 +41,12 @@ fn record_cost(spec: &JobSpec, is_task: bool) -> u64 {
         &streams.std_out,
         &streams.std_err,
     ];
-    let long = [&spec.comment, &spec.admin_comment, &requests.extra, &spec.submit_line];
+    let long = [&spec.comment, &spec.admin_comment, &requests.extra];
+    let long_max = if is_task { TEXT_BYTES_MAX } else { LONG_TEXT_BYTES_MAX };
     let bytes = (spec.name.len() + spec.work_dir.len()) as u64
         + text_bytes(&short, TEXT_BYTES_MAX)
-        + text_bytes(&long, if is_task { TEXT_BYTES_MAX } else { LONG_TEXT_BYTES_MAX });
+        + text_bytes(&long, long_max)
+        + spec.submit_line.as_ref().map_or(0, |line| line.len().min(long_max) as u64);
     bytes.saturating_sub(FREE_RECORD_BYTES)
 }
 

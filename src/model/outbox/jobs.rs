@@ -72,7 +72,7 @@ crate::codec::split_record! {
     }
 }
 
-const _: () = assert!(size_of::<TrackedJob>() <= 176);
+const _: () = assert!(size_of::<TrackedJob>() <= 144);
 
 impl TrackedJob {
     /// Makes an unfinished attempt be recorded again, for a new storage.
@@ -116,7 +116,7 @@ fn request(job: &Job) -> JobRequest {
         reservation: short(&spec.requests.reservation),
         work_dir: cut(&spec.work_dir, TEXT_BYTES_MAX),
         streams: [&spec.streams.std_in, &spec.streams.std_out, &spec.streams.std_err].map(short),
-        submit_line: long(&spec.submit_line),
+        submit_line: spec.submit_line.as_deref().map(|text| cut(text, long_max)),
         cpus: spec.size.cpus_min,
         memory: spec.size.memory,
         sharing: spec.sharing,
@@ -460,7 +460,7 @@ impl Cluster {
             partitions: if start.is_some() {
                 vec![job.partition.clone()]
             } else {
-                job.partitions.clone()
+                job.partitions.to_vec()
             },
             reservation_id: self.reservation_id(job),
             priority: job.priority,

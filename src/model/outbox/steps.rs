@@ -198,7 +198,7 @@ impl Cluster {
             key: tracked.key,
             step,
             name: cut(&spec.name, TEXT_BYTES_MAX),
-            start: Time(0),
+            start: Time::EPOCH,
             nodes: self.indexed(shares().map(|share| &share.node)),
             tasks: spec.tasks,
             distribution: 0,

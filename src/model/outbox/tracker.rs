@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::{AttemptId, JobId, Time, codec};
+use flurm_base::{ArcMap, AttemptId, JobId, Time, codec};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,6 @@ use super::cluster_records::TrackedReservation;
 use super::jobs::TrackedJob;
 use super::triggers::Update;
 use crate::cluster::apply::Outcome;
-use crate::cluster::table::Table;
 use crate::{
     Amounts, Cluster, Command, Errno, Event, NodeName, Operation, Outbox, OutboxAct, Queue, Record,
     Refusal, Reply, Storage, TresCounts,
@@ -24,7 +23,7 @@ pub(crate) struct Tracker {
     pub(super) completions: Outbox,
     /// The storage that `accounting` is numbered for.
     storage: Storage,
-    pub(super) jobs: Table<JobId, TrackedJob>,
+    pub(super) jobs: ArcMap<JobId, TrackedJob>,
     /// Nodes that are out of service.
     pub(super) nodes: OrdMap<NodeName, u64>,
     pub(super) reservations: flurm_base::Shared<BTreeMap<String, TrackedReservation>>,
@@ -158,7 +157,7 @@ impl Cluster {
             self.tracker.accounting.trim(u64::MAX);
         }
         if !self.is_recording() {
-            self.tracker.jobs = Table::default();
+            self.tracker.jobs = ArcMap::default();
             return;
         }
         self.record_everything(at);
@@ -186,7 +185,7 @@ impl Cluster {
     /// Restarts the numbering, and forgets what was recorded so that it is recorded again.
     fn begin_epoch(&mut self, at: Time) {
         let tracker = &mut self.tracker;
-        let epoch = u64::try_from(at.0).unwrap_or(0).max(tracker.accounting.epoch() + 1);
+        let epoch = u64::try_from(at.micros()).unwrap_or(0).max(tracker.accounting.epoch() + 1);
         tracker.accounting.restart(epoch);
         (tracker.registered, tracker.resources, tracker.import) = (None, None, None);
         tracker.nodes.clear();
@@ -205,11 +204,17 @@ impl Cluster {
             }
             OutboxAct::Trim { through, .. } => self.tracker.completions.trim(*through),
             OutboxAct::Write(_) if recording.storage != Storage::Embedded => {
-                return Err(Refusal::new(Errno::NotSupported, "accounting is not embedded"));
+                return Err(Refusal::new(
+                    Errno::ESLURM_NOT_SUPPORTED,
+                    "accounting is not embedded",
+                ));
             }
             OutboxAct::Write(bytes) => {
                 if !self.tracker.accounting.has_room(bytes.len(), recording.backlog_max) {
-                    return Err(Refusal::new(Errno::Disabled, "the accounting backlog is full"));
+                    return Err(Refusal::new(
+                        Errno::ESLURM_DISABLED,
+                        "the accounting backlog is full",
+                    ));
                 }
                 self.record(Record::Write(bytes.clone()));
             }

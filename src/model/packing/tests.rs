@@ -99,7 +99,7 @@ pub(crate) fn golden_command() -> Command {
     let mut spec = golden_spec(3);
     Arc::make_mut(spec.batch.as_mut().unwrap()).script = "#".repeat(600);
     let cluster = golden_cluster(FORMAT_VERSION);
-    cluster.pack(&submission(Time(1_234_567), spec), Packing::Incremental).unwrap()
+    cluster.pack(&submission(Time::from_micros(1_234_567), spec), Packing::Incremental).unwrap()
 }
 
 /// Texts from few lines, so that two of them share lines, parts of lines and parts of characters.

@@ -70,7 +70,7 @@ impl Cluster {
         }
         if text.split(',').nth(QOS_LIST_MAX).is_some() {
             let text = format!("a job may request at most {QOS_LIST_MAX} QOS");
-            return Err(Refusal::new(Errno::InvalidQos, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_QOS, text));
         }
         let (text, mut seen) = (text.to_ascii_lowercase(), BTreeSet::new());
         let names = text.split(',').filter(|name| !name.is_empty() && seen.insert(*name));

@@ -53,7 +53,8 @@ impl Cluster {
 
     pub(crate) fn queue_of(&self, at: Time, by: Actor, wanted: &[JobId]) -> Result<Queue, Refusal> {
         let (jobs, skipped) = self.movable_jobs(by, wanted)?;
-        let first = &self.jobs[jobs.first().ok_or(skipped.unwrap_or(Errno::InvalidJobId))?];
+        let first =
+            &self.jobs[jobs.first().ok_or(skipped.unwrap_or(Errno::ESLURM_INVALID_JOB_ID))?];
         let beside = |job: &&Job| {
             let (spec, own) = (&job.spec, &first.spec);
             (spec.uid, &spec.account, &spec.qos) == (own.uid, &own.account, &own.qos)
@@ -77,14 +78,14 @@ impl Cluster {
         for id in wanted {
             let job = self.find_job(*id)?;
             if !by.privileged && job.spec.uid != by.uid {
-                return Err(Refusal::from(Errno::AccessDenied));
+                return Err(Refusal::from(Errno::ESLURM_ACCESS_DENIED));
             }
             if job.base != JobBase::Pending {
-                skipped = Some(Errno::JobNotPending);
+                skipped = Some(Errno::ESLURM_JOB_NOT_PENDING);
             } else if job.partitions.len() > 1 {
-                return Err(Refusal::from(Errno::RequestedPartConfigUnavailable));
+                return Err(Refusal::from(Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE));
             } else if job.hold != Hold::None {
-                skipped = Some(Errno::JobHeld);
+                skipped = Some(Errno::ESLURM_JOB_HELD);
             } else if !jobs.contains(id) {
                 jobs.push(*id);
             }

@@ -144,7 +144,7 @@ impl Cluster {
         wanted: Reservation,
     ) -> Outcome {
         if !wanted.has(flags::COMES_AGAIN) {
-            return Err(Refusal::from(Errno::ReservationNoSkip));
+            return Err(Refusal::from(Errno::ESLURM_RESERVATION_NO_SKIP));
         }
         let running = |job: &crate::Job| {
             let named = job.spec.requests.reservation.as_ref() == Some(&wanted.name);
@@ -152,7 +152,7 @@ impl Cluster {
             named && !has_ended && job.allocation.as_deref().is_some_and(crate::Allocation::is_open)
         };
         if self.holding().any(running) {
-            return Err(Refusal::from(Errno::ReservationBusy));
+            return Err(Refusal::from(Errno::ESLURM_RESERVATION_BUSY));
         }
         let name = wanted.name.clone();
         self.reservations.insert(name.clone(), wanted);
@@ -174,7 +174,7 @@ impl Cluster {
             None => Ok(()),
             Some((name, count)) => {
                 let text = format!("fewer than {count} {name} licenses are configured");
-                Err(Refusal::new(Errno::InvalidLicenses, text))
+                Err(Refusal::new(Errno::ESLURM_INVALID_LICENSES, text))
             }
         }
     }

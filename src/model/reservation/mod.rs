@@ -328,7 +328,8 @@ impl Reservation {
             true => at + period,
             false => {
                 let days = i64::try_from(period.as_secs()).unwrap_or(0);
-                zone.time(zone.local(at) + days) + Span(at.0.rem_euclid(1_000_000).unsigned_abs())
+                zone.time(zone.local(at) + days)
+                    + Span(at.micros().rem_euclid(1_000_000).unsigned_abs())
             }
         };
         (self.start, self.end) = (later(self.start), later(self.end));

@@ -93,11 +93,11 @@ impl Cluster {
     pub(crate) fn pick_parts(&self, wanted: &mut Reservation) -> Result<(), Refusal> {
         if self.settings.select.unit == SelectUnit::Node {
             let text = "CoreCnt only supported with cons_tres.";
-            return Err(Refusal::new(Errno::NotSupported, text));
+            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
         }
         if wanted.has(flags::REPLACE | flags::REPLACE_DOWN) {
             let text = "REPLACE and REPLACE_DOWN require NodeCnt and cannot be used with CoreCnt";
-            return Err(Refusal::new(Errno::InvalidCpuCount, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_CPU_COUNT, text));
         }
         if !wanted.parts.is_empty() {
             let is_free = |(name, part): &(NodeName, Chosen)| {
@@ -106,7 +106,10 @@ impl Cluster {
             };
             return match wanted.parts.iter().all(is_free) {
                 true => Ok(()),
-                false => Err(Refusal::new(Errno::NodesBusy, "the cores are not free at that time")),
+                false => Err(Refusal::new(
+                    Errno::ESLURM_NODES_BUSY,
+                    "the cores are not free at that time",
+                )),
             };
         }
         let is_named = !wanted.nodes.is_empty();
@@ -119,7 +122,10 @@ impl Cluster {
             .filter_map(|name| self.free_during(wanted, &name).map(|room| (name, room)))
             .collect();
         if is_named && rooms.len() < wanted.nodes.len() {
-            return Err(Refusal::new(Errno::ReservationOverlap, "some nodes are already reserved"));
+            return Err(Refusal::new(
+                Errno::ESLURM_RESERVATION_OVERLAP,
+                "some nodes are already reserved",
+            ));
         }
         let count = if is_named { rooms.len() } else { wanted.nodes_wanted as usize };
         let parts = match is_named && wanted.cores_wanted.len() == count && count > 1 {
@@ -127,7 +133,7 @@ impl Cluster {
             false => spread(Needs::of(wanted, count), count, &rooms),
         };
         let mut parts = parts.ok_or_else(|| {
-            Refusal::new(Errno::NodesBusy, "too few cores or devices are free at that time")
+            Refusal::new(Errno::ESLURM_NODES_BUSY, "too few cores or devices are free at that time")
         })?;
         if self.takes_all_cores(wanted) {
             let rooms: BTreeMap<_, _> = rooms.iter().map(|(name, room)| (name, room)).collect();

@@ -48,14 +48,14 @@ impl Cluster {
         let mut nodes: Vec<_> = others.map(|node| (self.tier(wanted, node), node)).collect();
         nodes.retain(|(tier, _)| *tier <= worst);
         if wanted.features.is_some() && wanted.set_constraint().is_none() && nodes.len() < count {
-            return Err(Errno::RequestedNodeConfigUnavailable.into());
+            return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into());
         }
         let tiers: BTreeSet<Tier> = nodes.iter().map(|(tier, _)| *tier).collect();
         let within = |last: Tier| {
             let offered = nodes.iter().filter(|(tier, _)| *tier <= last).map(|(_, node)| *node);
             self.select_among(wanted, offered.collect(), count)
         };
-        tiers.into_iter().find_map(within).ok_or_else(|| Errno::NodesBusy.into())
+        tiers.into_iter().find_map(within).ok_or_else(|| Errno::ESLURM_NODES_BUSY.into())
     }
 
     fn tier(&self, wanted: &Reservation, node: &Node) -> Tier {

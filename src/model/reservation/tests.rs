@@ -77,10 +77,10 @@ fn its_own_jobs_run_within_it() {
     let soon = reserve(&fixture, "n1", 60, 1_260);
     put(&mut fixture, soon);
     let alices = fixture.try_submit(of("alice", Some("r"), 5)).unwrap_err();
-    assert_eq!(alices.errno, Errno::ReservationAccess);
+    assert_eq!(alices.errno, Errno::ESLURM_RESERVATION_ACCESS);
     assert_eq!(
         fixture.try_submit(of("bob", Some("s"), 5)).unwrap_err().errno,
-        Errno::ReservationInvalid
+        Errno::ESLURM_RESERVATION_INVALID
     );
     let bobs = fixture.try_submit(of("bob", Some("r"), 5)).unwrap();
     let waits = fixture.try_submit(of("bob", Some("r"), 60)).unwrap();
@@ -90,7 +90,7 @@ fn its_own_jobs_run_within_it() {
     assert_eq!(starts(&mut fixture, bobs, "n1"), Ok(()));
     let at = fixture.now;
     let delete = Operation::DeleteReservation { by: ROOT, name: "r".into() }.at(at);
-    assert!(refused(Errno::ReservationBusy, &fixture.apply(&delete).reply));
+    assert!(refused(Errno::ESLURM_RESERVATION_BUSY, &fixture.apply(&delete).reply));
     fixture.passes(1_300);
     let at = fixture.now;
     let over = Operation::ReservationOver { name: "r".into() }.at(at);
@@ -115,7 +115,7 @@ fn a_job_that_names_several_reservations_runs_in_any_of_them() {
         spec
     };
     let unknown = fixture.try_submit(any("r,s,t")).unwrap_err();
-    assert_eq!(unknown.errno, Errno::ReservationInvalid);
+    assert_eq!(unknown.errno, Errno::ESLURM_RESERVATION_INVALID);
     let [first, second, third] = [(); 3].map(|()| fixture.try_submit(any("r,s")).unwrap());
     assert_eq!(starts(&mut fixture, first, "n3"), Err(StartRefusal::Node));
     assert_eq!(starts(&mut fixture, first, "n2"), Ok(()));
@@ -220,11 +220,11 @@ fn nodes_that_jobs_or_other_reservations_have_are_not_given_twice() {
         let mut fixture = Fixture::at(version, 3);
         fixture.runs("n1");
         let taken = reserve(&fixture, "n1", 0, 600);
-        assert!(refused(Errno::NodesBusy, &put(&mut fixture, taken.clone())));
+        assert!(refused(Errno::ESLURM_NODES_BUSY, &put(&mut fixture, taken.clone())));
         let flags = reservation_flags::IGNORE_JOBS;
         assert_eq!(put(&mut fixture, Reservation { flags, ..taken.clone() }), Reply::Done);
         let second = Reservation { name: "s".into(), flags, ..taken };
-        assert!(refused(Errno::ReservationOverlap, &put(&mut fixture, second.clone())));
+        assert!(refused(Errno::ESLURM_RESERVATION_OVERLAP, &put(&mut fixture, second.clone())));
         let flags = flags | reservation_flags::MAINT;
         assert_eq!(put(&mut fixture, Reservation { flags, ..second.clone() }), Reply::Done);
         let counted =
@@ -234,7 +234,7 @@ fn nodes_that_jobs_or_other_reservations_have_are_not_given_twice() {
         let nodes = &fixture.cluster.reservation("t").unwrap().nodes;
         assert_eq!(nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>(), ["n2", "n3"]);
         let more = Reservation { name: "u".into(), ..counted };
-        assert!(refused(Errno::NodesBusy, &put(&mut fixture, more)));
+        assert!(refused(Errno::ESLURM_NODES_BUSY, &put(&mut fixture, more)));
     }
 }
 
@@ -487,7 +487,7 @@ fn cores_are_reserved_once_and_on_as_few_nodes_as_have_them() {
     assert_eq!(put(&mut fixture, spread), Reply::Done);
     assert_eq!(has(&fixture, "d"), [one("n2", 1), one("n3", 1)]);
     let much = wants(&fixture, "e", &[2], &[], 0);
-    assert!(refused(Errno::NodesBusy, &put(&mut fixture, much)), "one core is left");
+    assert!(refused(Errno::ESLURM_NODES_BUSY, &put(&mut fixture, much)), "one core is left");
 }
 
 #[test]
@@ -501,7 +501,7 @@ fn first_cores_are_the_first_or_none() {
     let first = wants(&fixture, "a", 1, 0);
     assert_eq!(put(&mut fixture, first), Reply::Done);
     let taken = wants(&fixture, "b", 2, reservation_flags::FIRST_CORES);
-    assert!(refused(Errno::NodesBusy, &put(&mut fixture, taken.clone())));
+    assert!(refused(Errno::ESLURM_NODES_BUSY, &put(&mut fixture, taken.clone())));
     let over = wants(&fixture, "b", 2, reservation_flags::FIRST_CORES | reservation_flags::OVERLAP);
     assert_eq!(put(&mut fixture, over), Reply::Done);
     let part = &fixture.cluster.reservation("b").unwrap().parts[0].1;
@@ -530,6 +530,6 @@ fn a_node_whose_job_ends_at_the_start_can_be_named_but_is_not_selected() {
     assert_eq!(starts(&mut fixture, job, "n1"), Ok(()));
     let named = reserve(&fixture, "n1", 600, 1_200);
     let counted = Reservation { nodes: Vec::new(), nodes_wanted: 1, ..named.clone() };
-    assert!(refused(Errno::NodesBusy, &put(&mut fixture, counted)));
+    assert!(refused(Errno::ESLURM_NODES_BUSY, &put(&mut fixture, counted)));
     assert_eq!(put(&mut fixture, named), Reply::Done);
 }

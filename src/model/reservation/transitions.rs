@@ -62,11 +62,11 @@ impl Cluster {
         let check = |name: &String| match self.reservations.get(name) {
             None => {
                 let text = format!("unknown reservation {name}");
-                Err(Refusal::new(Errno::ReservationInvalid, text))
+                Err(Refusal::new(Errno::ESLURM_RESERVATION_INVALID, text))
             }
             Some(own) if !self.reservation_accepts(own, spec) => {
                 let text = format!("the job has no access to reservation {name}");
-                Err(Refusal::new(Errno::ReservationAccess, text))
+                Err(Refusal::new(Errno::ESLURM_RESERVATION_ACCESS, text))
             }
             Some(_) => Ok(()),
         };
@@ -81,24 +81,24 @@ impl Cluster {
     ) -> Outcome {
         let known = self.reservations.contains_key(&wanted.name);
         match (create, known) {
-            (true, true) => return Err(Refusal::from(Errno::ReservationNameDup)),
-            (false, false) => return Err(Refusal::from(Errno::ReservationInvalid)),
+            (true, true) => return Err(Refusal::from(Errno::ESLURM_RESERVATION_NAME_DUP)),
+            (false, false) => return Err(Refusal::from(Errno::ESLURM_RESERVATION_INVALID)),
             (true, false) if self.reservations.len() >= RESERVATIONS_MAX => {
                 let text = format!("at most {RESERVATIONS_MAX} reservations are supported");
-                return Err(Refusal::new(Errno::NotSupported, text));
+                return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
             }
             (true, false) | (false, true) => {}
         }
         let mut wanted = wanted.clone();
         if wanted.end <= wanted.start {
-            return Err(Refusal::from(Errno::InvalidTimeValue));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_TIME_VALUE));
         }
         let users = wanted.users.len() + wanted.groups.len() + wanted.accounts.len();
         if users + wanted.qos.len() + wanted.partitions_allowed.len() == 0 {
-            return Err(Refusal::from(Errno::ReservationEmpty));
+            return Err(Refusal::from(Errno::ESLURM_RESERVATION_EMPTY));
         }
         if !wanted.users.is_empty() && !wanted.groups.is_empty() {
-            return Err(Refusal::from(Errno::ReservationUserGroup));
+            return Err(Refusal::from(Errno::ESLURM_RESERVATION_USER_GROUP));
         }
         self.check_reserved_licenses(&wanted)?;
         wanted.weekday = self.weekday(wanted.start);
@@ -145,7 +145,7 @@ impl Cluster {
         let has_nodes = !wanted.nodes.is_empty() || wanted.nodes_wanted > 0 || wanted.is_partial();
         if !has_nodes && wanted.has(flags::ANY_NODES) {
             if wanted.licenses.is_empty() && !(follows_26_05 && wanted.burst_buffer.is_some()) {
-                return Err(Refusal::from(Errno::ReservationInvalid));
+                return Err(Refusal::from(Errno::ESLURM_RESERVATION_INVALID));
             }
         } else if wanted.is_partial() {
             self.pick_parts(wanted)?;
@@ -162,7 +162,7 @@ impl Cluster {
     fn check_reserved_nodes(&self, wanted: &Reservation) -> Result<(), Refusal> {
         for name in &wanted.nodes {
             if self.nodes.get(name).is_none_or(|node| node.removed) {
-                return Err(Refusal::from(Errno::InvalidNodeName));
+                return Err(Refusal::from(Errno::ESLURM_INVALID_NODE_NAME));
             }
             let excludes = |other: &&Reservation| {
                 !wanted.is_revised || !other.has(flags::MAINT | flags::OVERLAP)
@@ -170,7 +170,7 @@ impl Cluster {
             let conflict = self.holders(wanted, name).find(excludes);
             if let Some(other) = conflict.filter(|_| !wanted.has(flags::MAINT | flags::OVERLAP)) {
                 let text = format!("node {name} is in reservation {} at that time", other.name);
-                return Err(Refusal::new(Errno::ReservationOverlap, text));
+                return Err(Refusal::new(Errno::ESLURM_RESERVATION_OVERLAP, text));
             }
             if self.version() < CLUSTER_VERSION_LIMITS {
                 self.check_not_taken(wanted, name)?;
@@ -187,7 +187,7 @@ impl Cluster {
             && (self.version() < CLUSTER_VERSION_LIMITS || self.jobs_on(name).any(runs))
         {
             let text = format!("node {name} has running jobs at that time");
-            return Err(Refusal::new(Errno::NodesBusy, text));
+            return Err(Refusal::new(Errno::ESLURM_NODES_BUSY, text));
         }
         Ok(())
     }
@@ -257,7 +257,7 @@ impl Cluster {
     fn pick_nodes(&self, wanted: &Reservation) -> Result<Vec<NodeName>, Refusal> {
         let count = wanted.nodes_wanted as usize;
         if count == 0 {
-            return Err(Refusal::from(Errno::InvalidNodeName));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_NODE_NAME));
         }
         let mut nodes = self.free_nodes(wanted)?;
         if let Some(constraint) = wanted.set_constraint() {
@@ -265,7 +265,7 @@ impl Cluster {
             let chosen =
                 self.select_by_features(&constraint, &[], &offered, count).ok_or_else(|| {
                     Refusal::new(
-                        Errno::NodesBusy,
+                        Errno::ESLURM_NODES_BUSY,
                         format!("no {count} free nodes have these features"),
                     )
                 })?;
@@ -274,7 +274,7 @@ impl Cluster {
         nodes.truncate(count);
         if nodes.len() < count {
             let text = format!("only {} of {count} nodes are free at that time", nodes.len());
-            return Err(Refusal::new(Errno::NodesBusy, text));
+            return Err(Refusal::new(Errno::ESLURM_NODES_BUSY, text));
         }
         if wanted.is_revised {
             nodes.sort_by_key(|name| self.nodes.get(name).map(|node| node.index));
@@ -316,11 +316,12 @@ impl Cluster {
             Some(name) => self.partitions.get(name),
             None => self.partition_default(),
         };
-        let partition = partition.ok_or_else(|| Refusal::from(Errno::InvalidPartitionName))?;
+        let partition =
+            partition.ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_PARTITION_NAME))?;
         let members = &self.index.members[&partition.conf.name];
         let features = wanted.features.as_deref().map(Constraint::parse);
         if let Some(None) = features {
-            return Err(Refusal::from(Errno::InvalidFeature));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_FEATURE));
         }
         let constraint = features.flatten().unwrap_or_default();
         let suits = |node: &&Node| {
@@ -333,7 +334,7 @@ impl Cluster {
 
     pub(crate) fn delete_reservation(&mut self, cx: &mut Context<'_>, name: &str) -> Outcome {
         let Some(one) = self.reservations.get(name) else {
-            return Err(Refusal::from(Errno::ReservationInvalid));
+            return Err(Refusal::from(Errno::ESLURM_RESERVATION_INVALID));
         };
         let uses = |job: &Job| {
             let completes = job.flags.has(JobFlags::COMPLETING) && !one.is_revised;
@@ -342,7 +343,7 @@ impl Cluster {
         };
         let blind = flurm_base::planted::is("model_deletes_reservations_in_use");
         if self.jobs.values().any(uses) && !blind {
-            return Err(Refusal::from(Errno::ReservationBusy));
+            return Err(Refusal::from(Errno::ESLURM_RESERVATION_BUSY));
         }
         self.drop_reservation(cx, name);
         Ok(Reply::Done)

@@ -72,7 +72,7 @@ impl Cluster {
 
     /// Keeps the counts of a job that has just started, because its nodes may be reconfigured.
     pub(crate) fn store_unused_cpus(&mut self, at: Time, id: JobId) {
-        let job = Arc::clone(&self.jobs.records()[&id]);
+        let job = Arc::clone(self.job_record(id).expect("the job exists"));
         let shares = job.allocation.iter().flat_map(|all| &all.shares);
         let mut counts =
             shares.map(|it| (it.node.clone(), u64::from(self.charged_cpus(it) - it.cpus)));

@@ -68,14 +68,17 @@ fn labels_are_given_by_user_account_or_group() {
     let apart = Some(Sharing::Mcs);
     let named = |name: &str| Some(name.to_owned());
     assert_eq!(label(rules(McsLabels::User), None, apart), Ok((named("alice"), apart)));
-    assert_eq!(label(rules(McsLabels::User), Some("bob"), None), Err(Errno::InvalidMcsLabel));
+    assert_eq!(
+        label(rules(McsLabels::User), Some("bob"), None),
+        Err(Errno::ESLURM_INVALID_MCS_LABEL)
+    );
     assert_eq!(label(rules(McsLabels::None), Some("bob"), None), Ok((named("bob"), None)));
     assert_eq!(label(rules(McsLabels::None), None, apart), Ok((None, None)));
     let groups =
         McsLabels::Group(vec![("staff".into(), 6), ("wheel".into(), 8), ("adm".into(), 7)]);
     assert_eq!(label(rules(groups.clone()), None, apart), Ok((named("wheel"), apart)));
     assert_eq!(label(rules(groups.clone()), Some("adm"), None), Ok((named("adm"), None)));
-    assert_eq!(label(rules(groups), Some("staff"), None), Err(Errno::InvalidMcsLabel));
+    assert_eq!(label(rules(groups), Some("staff"), None), Err(Errno::ESLURM_INVALID_MCS_LABEL));
     let all = McsRules {
         enforced: true,
         select: McsSelect::Always,

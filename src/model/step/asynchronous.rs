@@ -176,7 +176,7 @@ impl Cluster {
             }
             AsyncChange::Subscribe(job, client) => {
                 if !self.has_room_for_subscriber(self.find_job(*job)?.id) {
-                    return Err(Errno::TransitionStateNoUpdate.into());
+                    return Err(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE.into());
                 }
                 self.step_details.asynchronous.subscribers.insert((*job, client.clone()));
                 self.notify_if_drained(*job);

@@ -120,7 +120,7 @@ impl Cluster {
     pub(super) fn new_step_id(&self, id: JobId, spec: &StepSpec) -> Result<u32, Refusal> {
         let next = self.step_number_next(&self.jobs[&id]);
         if !self.has_room_for_steps(id) || next >= self.settings.steps_max.unwrap_or(STEPS_MAX) {
-            return Err(Refusal::from(Errno::StepLimit));
+            return Err(Refusal::from(Errno::ESLURM_STEP_LIMIT));
         }
         let interactive = spec.has(step_flags::INTERACTIVE).then_some(INTERACTIVE_STEP);
         let number = interactive.or(spec.number).unwrap_or(next);
@@ -129,11 +129,11 @@ impl Cluster {
             Some(component) if component < COMPONENTS_MAX && number < WITH_COMPONENTS => {
                 of_component(number, component)
             }
-            Some(_) => return Err(Refusal::from(Errno::DuplicateStepId)),
+            Some(_) => return Err(Refusal::from(Errno::ESLURM_DUPLICATE_STEP_ID)),
             None => number,
         };
         if special || self.step(id, number).is_some() || self.is_step_queued(id, number) {
-            return Err(Refusal::from(Errno::DuplicateStepId));
+            return Err(Refusal::from(Errno::ESLURM_DUPLICATE_STEP_ID));
         }
         Ok(number)
     }
@@ -167,9 +167,9 @@ impl Cluster {
         match place(&JobResources::of(self, job), spec, options) {
             Ok(placed) => self
                 .ports_for(id, spec, &placed.parts)
-                .is_err_and(|it| it.errno == Errno::PortsBusy),
+                .is_err_and(|it| it.errno == Errno::ESLURM_PORTS_BUSY),
             Err(NotPlaced::Refused(errno) | NotPlaced::Failed { errno, .. }) => {
-                errno == Errno::NodesBusy
+                errno == Errno::ESLURM_NODES_BUSY
             }
         }
     }
@@ -178,18 +178,18 @@ impl Cluster {
 /// Whether a step has found its job's nodes or ports busy.
 pub(super) fn is_busy(outcome: &Outcome) -> bool {
     matches!(outcome, Ok(Reply::StepFailed(it)) | Err(it)
-        if [Errno::NodesBusy, Errno::PortsBusy].contains(&it.errno))
+        if [Errno::ESLURM_NODES_BUSY, Errno::ESLURM_PORTS_BUSY].contains(&it.errno))
 }
 
 pub(super) fn check_runs(job: &Job) -> Result<(), Errno> {
     match job.base {
         JobBase::Running if job.flags.has(crate::JobFlags::CONFIGURING) || job.awaits_leases() => {
-            Err(Errno::PrologRunning)
+            Err(Errno::ESLURM_PROLOG_RUNNING)
         }
-        JobBase::Running if job.spec.is_external() => Err(Errno::NotSupported),
+        JobBase::Running if job.spec.is_external() => Err(Errno::ESLURM_NOT_SUPPORTED),
         JobBase::Running => Ok(()),
-        JobBase::Pending => Err(Errno::DuplicateJobId),
-        JobBase::Suspended => Err(Errno::Disabled),
-        _ => Err(Errno::AlreadyDone),
+        JobBase::Pending => Err(Errno::ESLURM_DUPLICATE_JOB_ID),
+        JobBase::Suspended => Err(Errno::ESLURM_DISABLED),
+        _ => Err(Errno::ESLURM_ALREADY_DONE),
     }
 }

@@ -42,7 +42,7 @@ impl Cluster {
 
     /// The earliest time at which a step passes its limit.
     pub fn step_limit_next(&self) -> Option<Time> {
-        self.index.step_limits.get_min().map(|(at, _)| *at)
+        self.index.step_limits.first().map(|(at, _)| *at)
     }
 
     /// Orders for a job's undelivered allocation notices and step signals.
@@ -75,7 +75,7 @@ impl Cluster {
         id: JobId,
         change: impl FnOnce(&mut JobSteps) -> R,
     ) -> R {
-        let mut steps = self.steps.remove(&id).unwrap_or_default();
+        let mut steps = std::sync::Arc::unwrap_or_clone(self.steps.remove(&id).unwrap_or_default());
         flurm_base::work::count(steps.running.len());
         let uid = self.owner_of(id);
         self.index.update_steps(id, uid, &steps, false);
@@ -261,11 +261,11 @@ impl Cluster {
     /// Handles the release of an allocation that has already ended. Clients ignore `AlreadyDone`.
     fn release_ended(&mut self, cx: &mut Context<'_>, id: JobId, status: u32) -> Outcome {
         if self.version() < CLUSTER_VERSION_DETAILS {
-            return Err(Refusal::from(Errno::AlreadyDone));
+            return Err(Refusal::from(Errno::ESLURM_ALREADY_DONE));
         }
         match self.keep_late_status(cx, id, status) {
             Reply::Done => Ok(Reply::Done),
-            _ => Err(Refusal::from(Errno::AlreadyDone)),
+            _ => Err(Refusal::from(Errno::ESLURM_ALREADY_DONE)),
         }
     }
 
@@ -367,7 +367,7 @@ impl Cluster {
     ) -> Outcome {
         let job = self.find_job(id)?;
         if job.base.is_terminal() {
-            return Err(Refusal::from(Errno::AlreadyDone));
+            return Err(Refusal::from(Errno::ESLURM_ALREADY_DONE));
         }
         self.check_steps_take_signals(job)?;
         // As in Slurm, any signal removes a queued step.
@@ -375,10 +375,11 @@ impl Cluster {
             self.notify_if_drained(id);
             return Ok(Reply::Done);
         }
-        let step = self.step(id, number).ok_or_else(|| Refusal::from(Errno::InvalidJobId))?;
+        let step =
+            self.step(id, number).ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_JOB_ID))?;
         if step.signals.len() >= SIGNALS_MAX {
             let text = "earlier signals have not been delivered yet";
-            return Err(Refusal::new(Errno::TransitionStateNoUpdate, text));
+            return Err(Refusal::new(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE, text));
         }
         self.change_steps(cx.at, id, |steps| {
             let step = steps.running.get_mut(&number).expect("looked up above");
@@ -397,7 +398,7 @@ impl Cluster {
         if self.version() < CLUSTER_VERSION_DETAILS || job.base == JobBase::Running {
             return Ok(());
         }
-        Err(Refusal::from(Errno::TransitionStateNoUpdate))
+        Err(Refusal::from(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE))
     }
 
     /// Kills the steps without `--no-kill` that run on a failed node, which their job outlives
@@ -474,7 +475,7 @@ impl Cluster {
         let chosen = running.copied().filter(|step| number.is_none_or(|number| number == *step));
         let chosen: Vec<u32> = chosen.collect();
         if chosen.is_empty() && number.is_some() {
-            return Err(Refusal::from(Errno::InvalidJobId));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_JOB_ID));
         }
         if chosen.is_empty() {
             return Ok(Reply::Done);

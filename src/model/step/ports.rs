@@ -20,12 +20,12 @@ impl Cluster {
         let Some((first, last)) = self.settings.mpi_ports else {
             return match requested {
                 None | Some(0) => Ok(Vec::new()),
-                Some(_) => Err(Refusal::from(Errno::PortsInvalid)),
+                Some(_) => Err(Refusal::from(Errno::ESLURM_PORTS_INVALID)),
             };
         };
         let (count, all) = (requested.unwrap_or(tasks + 1), usize::from(last - first) + 1);
         if count > all {
-            return Err(Refusal::from(Errno::PortsInvalid));
+            return Err(Refusal::from(Errno::ESLURM_PORTS_INVALID));
         }
         let taken = self.ports_taken(parts);
         // Each job starts at a different offset, so that a port is not reused immediately.
@@ -33,7 +33,7 @@ impl Cluster {
         let ports = (first..=last).cycle().skip(begin).take(all);
         let mut free: Vec<u16> = ports.filter(|port| !taken.contains(port)).take(count).collect();
         if free.len() < count {
-            return Err(Refusal::from(Errno::PortsBusy));
+            return Err(Refusal::from(Errno::ESLURM_PORTS_BUSY));
         }
         free.sort_unstable();
         Ok(free)

@@ -104,8 +104,8 @@ fn a_step_waits_until_another_has_given_its_cpus_back() {
         let mut fixture = Fixture::at(version, 1);
         let job = allocation(&mut fixture, &["n1"]);
         let first = creates(&mut fixture, job, wants(1, 1, WHOLE)).unwrap();
-        assert_eq!(creates(&mut fixture, job, wants(1, 1, WHOLE)), Err(Errno::NodesBusy));
-        assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::NodesBusy));
+        assert_eq!(creates(&mut fixture, job, wants(1, 1, WHOLE)), Err(Errno::ESLURM_NODES_BUSY));
+        assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::ESLURM_NODES_BUSY));
         let has_room = |fixture: &Fixture| match fixture.step_command(job, None, wants(1, 1, WHOLE))
         {
             Ok(crate::Command {
@@ -124,8 +124,11 @@ fn a_step_waits_until_another_has_given_its_cpus_back() {
         assert_eq!(ends(&mut fixture, job, over, 0, 0), Reply::Done);
         let exact = [(); 4].map(|()| creates(&mut fixture, job, wants(1, 1, 0)));
         assert_eq!(exact, [Ok(2), Ok(3), Ok(4), Ok(5)]);
-        assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::NodesBusy));
-        assert_eq!(creates(&mut fixture, job, wants(1, 5, 0)), Err(Errno::TooManyRequestedCpus));
+        assert_eq!(creates(&mut fixture, job, wants(1, 1, 0)), Err(Errno::ESLURM_NODES_BUSY));
+        assert_eq!(
+            creates(&mut fixture, job, wants(1, 5, 0)),
+            Err(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS)
+        );
     }
 }
 
@@ -136,8 +139,8 @@ fn memory_of_steps_is_counted_within_the_job() {
         let job = allocation(&mut fixture, &["n1"]);
         let with = |mb| StepSpec { memory: Some(Memory::PerNode(mb)), ..wants(1, 1, 0) };
         creates(&mut fixture, job, with(3_000)).unwrap();
-        assert_eq!(creates(&mut fixture, job, with(2_000)), Err(Errno::NodesBusy));
-        assert_eq!(creates(&mut fixture, job, with(5_000)), Err(Errno::InvalidTaskMemory));
+        assert_eq!(creates(&mut fixture, job, with(2_000)), Err(Errno::ESLURM_NODES_BUSY));
+        assert_eq!(creates(&mut fixture, job, with(5_000)), Err(Errno::ESLURM_INVALID_TASK_MEMORY));
         creates(&mut fixture, job, with(1_000)).unwrap();
     }
 }
@@ -169,9 +172,12 @@ fn components_of_a_step_share_its_number() {
         assert_eq!(steps::split(first), (0, Some(0)));
         let second = creates(&mut fixture, job, of(1, Some(0), "n2")).unwrap();
         assert_eq!(steps::split(second), (0, Some(1)));
-        assert_eq!(creates(&mut fixture, job, of(1, Some(0), "n2")), Err(Errno::DuplicateStepId));
+        assert_eq!(
+            creates(&mut fixture, job, of(1, Some(0), "n2")),
+            Err(Errno::ESLURM_DUPLICATE_STEP_ID)
+        );
         let beyond = of(steps::COMPONENTS_MAX, Some(0), "n2");
-        assert_eq!(creates(&mut fixture, job, beyond), Err(Errno::DuplicateStepId));
+        assert_eq!(creates(&mut fixture, job, beyond), Err(Errno::ESLURM_DUPLICATE_STEP_ID));
         assert_eq!(
             creates(&mut fixture, job, StepSpec { nodes_max: 1, ..wants(1, 1, 0) }),
             Ok(1),
@@ -201,7 +207,7 @@ fn nodes_named_or_left_out_are_respected() {
         let stranger = StepSpec { nodes_required: vec![name("n9")], ..wants(1, 1, 0) };
         assert_eq!(
             creates(&mut fixture, job, stranger),
-            Err(Errno::RequestedNodeConfigUnavailable)
+            Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE)
         );
     }
 }
@@ -305,7 +311,7 @@ fn the_reason_describes_a_real_time_signal() {
     let mut fixture = Fixture::new(1);
     let job = allocation(&mut fixture, &["n1"]);
     fixture.apply(&Operation::AllocationOver { job, by: ALICE, status: 4022 }.at(fixture.now));
-    assert_eq!(fixture.job(job).reason_text, "RaisedSignal:54(Real-time signal 20)");
+    assert_eq!(&*fixture.job(job).reason_text, "RaisedSignal:54(Real-time signal 20)");
 }
 
 #[test]
@@ -320,7 +326,7 @@ fn a_step_gets_another_time_limit_while_it_runs() {
     let Reply::Refused(refusal) = fixture.apply(&other).reply else {
         panic!("there is no such step")
     };
-    assert_eq!(refusal.errno, Errno::InvalidJobId);
+    assert_eq!(refusal.errno, Errno::ESLURM_INVALID_JOB_ID);
     assert_eq!(fixture.apply(&all).reply, Reply::Done);
     assert_eq!(fixture.cluster.step_limit_next(), Some(fixture.now + Span::secs(60)));
 }
@@ -349,11 +355,15 @@ fn task_count_defaults_to_the_available_cpus_before_version_20() {
     let step = creates(&mut fixture, job, each(2, 2)).unwrap();
     assert_eq!(tasks(&fixture, job, step), [vec![0, 1], vec![2, 3]]);
     assert_eq!(fixture.cluster.step(job, step).unwrap().spec.tasks, 4);
-    assert_eq!(creates(&mut fixture, job, each(1, 1)), Err(Errno::NodesBusy), "no idle node");
+    assert_eq!(
+        creates(&mut fixture, job, each(1, 1)),
+        Err(Errno::ESLURM_NODES_BUSY),
+        "no idle node"
+    );
     for part in 0..2 {
         ends(&mut fixture, job, step, part, 0);
     }
-    assert_eq!(creates(&mut fixture, job, each(5, 1)), Err(Errno::TooManyRequestedCpus));
+    assert_eq!(creates(&mut fixture, job, each(5, 1)), Err(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS));
     let one = StepSpec { nodes_max: 1, ..each(3, 1) };
     let step = creates(&mut fixture, job, one).unwrap();
     assert_eq!(tasks(&fixture, job, step), [vec![0]]);
@@ -368,7 +378,11 @@ fn task_count_defaults_to_the_cpus_of_the_idle_nodes() {
     let step = creates(&mut fixture, job, wants(1, 0, 0)).unwrap();
     assert_eq!(tasks(&fixture, job, step), [vec![0, 1, 2, 3], vec![4, 5, 6, 7]]);
     assert_eq!(fixture.cluster.step(job, step).unwrap().spec.tasks, 8);
-    assert_eq!(creates(&mut fixture, job, wants(1, 0, 0)), Err(Errno::NodesBusy), "no idle node");
+    assert_eq!(
+        creates(&mut fixture, job, wants(1, 0, 0)),
+        Err(Errno::ESLURM_NODES_BUSY),
+        "no idle node"
+    );
 }
 
 #[test]
@@ -397,7 +411,7 @@ fn a_step_from_before_the_finalization_keeps_its_cores_and_memory() {
     let with = |tasks, mb| StepSpec { memory: Some(Memory::PerNode(mb)), ..wants(1, tasks, 0) };
     let earlier = creates(&mut fixture, job, with(2, 3_000)).unwrap();
     fixture.finalize(crate::FORMAT_VERSION);
-    let busy = Reply::Refused(Errno::NodesBusy.into());
+    let busy = Reply::Refused(Errno::ESLURM_NODES_BUSY.into());
     assert_eq!(fixture.create_step(job, with(3, 1_000)), busy);
     assert_eq!(fixture.create_step(job, with(1, 2_000)), busy);
     assert_eq!(fixture.create_step(job, with(2, 1_000)), Reply::StepCreated { job, step: 1 });
@@ -415,7 +429,10 @@ fn the_steps_of_a_suspended_job_take_no_signal() {
     assert_eq!(fixture.suspends(job), Reply::Done);
     let kill =
         Operation::SignalStep { job, step, signal: 9, flags: 0, killer: None }.at(fixture.now);
-    assert_eq!(fixture.apply(&kill).reply, Reply::Refused(Errno::TransitionStateNoUpdate.into()));
+    assert_eq!(
+        fixture.apply(&kill).reply,
+        Reply::Refused(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE.into())
+    );
 }
 
 #[test]
@@ -434,9 +451,9 @@ fn the_next_node_survives_a_snapshot() {
 fn a_step_that_fails_on_its_nodes_uses_up_an_id() {
     let mut fixture = Fixture::new(2);
     let job = allocation(&mut fixture, &["n1", "n2"]);
-    let too_large = Reply::Refused(Errno::TooManyRequestedCpus.into());
+    let too_large = Reply::Refused(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS.into());
     assert_eq!(fixture.create_step(job, wants(2, 9, 0)), too_large);
-    let node_without_task = Reply::StepFailed(Errno::BadTaskCount.into());
+    let node_without_task = Reply::StepFailed(Errno::ESLURM_BAD_TASK_COUNT.into());
     assert_eq!(fixture.create_step(job, wants(2, 1, 0)), node_without_task);
     assert_eq!(fixture.create_step(job, wants(2, 2, 0)), Reply::StepCreated { job, step: 1 });
 }
@@ -452,7 +469,7 @@ fn busy_step_is_pending_once_for_each_srun_until_a_step_ends() {
     };
     assert_eq!(creates(&mut fixture, job, of_srun(1)), Ok(0));
     for srun_pid in [2, 3, 2] {
-        assert_eq!(creates(&mut fixture, job, of_srun(srun_pid)), Err(Errno::NodesBusy));
+        assert_eq!(creates(&mut fixture, job, of_srun(srun_pid)), Err(Errno::ESLURM_NODES_BUSY));
     }
     assert_eq!(pending(&fixture), [3, 2]);
     ends(&mut fixture, job, 0, 0, 0);

@@ -110,7 +110,7 @@ mod tests {
             (Unit::Instant, "77", 77),
         ] {
             assert_eq!(parse(unit, text), Some(number), "{text}");
-            assert_eq!(unit.parse(&unit.format(number), Time(0)), Some(number), "{text}");
+            assert_eq!(unit.parse(&unit.format(number), Time::EPOCH), Some(number), "{text}");
         }
         for unit in [Unit::Count, Unit::JobId, Unit::Megabytes, Unit::Seconds, Unit::Instant] {
             for bad in ["", "x", "+4", "1.5", "4x", "nowé", "now+", "99999999999999999999T"] {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::JobId;
+use flurm_base::{CowMap, JobId};
 use flurm_model::{
     Cluster, Job, JobBase, JobFlags, JobSpec, NodeAllocation, NodeName, PartitionName, Reason,
 };
@@ -32,7 +32,7 @@ const FLAGS: [(Figure, u32); 10] = [
 /// must follow every command, also between slices.
 #[derive(Debug, PartialEq)]
 pub struct JobCounters {
-    jobs: BTreeMap<JobId, Counted>,
+    jobs: CowMap<JobId, Counted>,
     total: Group,
     users: Groups,
     accounts: Groups,
@@ -68,7 +68,7 @@ impl NodeRequests {
 }
 
 /// A job as it was counted, kept to subtract it after a change.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct Counted {
     spec: Arc<JobSpec>,
     partition: PartitionName,
@@ -81,7 +81,7 @@ struct Counted {
     resources: Option<Box<Resources>>,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct Resources {
     cpus: u64,
     gpus: u64,
@@ -172,7 +172,7 @@ const fn figure_of(base: JobBase) -> Figure {
 impl Default for JobCounters {
     fn default() -> Self {
         Self {
-            jobs: BTreeMap::new(),
+            jobs: CowMap::default(),
             total: Group::default(),
             users: Groups::default(),
             accounts: Groups::default(),

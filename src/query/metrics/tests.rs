@@ -97,7 +97,7 @@ impl Fixture {
                     Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at)
                 }
                 Order::Signal { job, attempt, sequence, .. } => {
-                    Operation::SignalDelivered { job, attempt, sequence }.at(Time(0))
+                    Operation::SignalDelivered { job, attempt, sequence }.at(Time::EPOCH)
                 }
                 _ => continue,
             });

@@ -39,7 +39,8 @@ static COLLECTED: Mutex<Option<String>> = Mutex::new(None);
 pub(super) fn serve_children() -> io::Result<()> {
     ZONE_OFFSET.get_or_init(|| {
         let now = Time::from_secs(crate::SystemClock.wall().secs());
-        calendar::parse(&crate::local_time::local_time(now)).map_or(0, |local| local.0 - now.0)
+        calendar::parse(&crate::local_time::local_time(now))
+            .map_or(0, |local| local.micros() - now.micros())
     });
     let (sender, receiver) = UnixDatagram::pair()?;
     std::thread::Builder::new().name("flurm-spank-log".to_owned()).spawn(move || {
@@ -67,7 +68,9 @@ pub(super) fn error(text: &str) {
 }
 
 fn timestamp() -> String {
-    calendar::text_millis(Time(crate::SystemClock.wall().0 + ZONE_OFFSET.get().unwrap_or(&0)))
+    calendar::text_millis(Time::from_micros(
+        crate::SystemClock.wall().micros() + ZONE_OFFSET.get().unwrap_or(&0),
+    ))
 }
 
 fn write(level: u8, text: &str) {

@@ -26,7 +26,7 @@ pub fn idle_node_count(
     spec: &JobSpec,
     partitions: &[PartitionName],
 ) -> Result<usize, Refusal> {
-    let mut refusal = Refusal::from(Errno::RequestedNodeConfigUnavailable);
+    let mut refusal = Refusal::from(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE);
     for name in partitions {
         let Some(partition) = cluster.partition(name) else { continue };
         // A job above the partition's memory limit may wait for a higher one.
@@ -58,7 +58,7 @@ fn could_run_as(
     all.retain(|own| may_use(cluster, now, spec, own));
     if all.is_empty() {
         return Err(Refusal::new(
-            Errno::RequestedNodeConfigUnavailable,
+            Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE,
             "Problem using reservation",
         ));
     }
@@ -67,7 +67,7 @@ fn could_run_as(
         return Ok(count);
     }
     let text = format!("the job does not fit on the nodes of reservation {names}");
-    Err(Refusal::new(Errno::RequestedNodeConfigUnavailable, text))
+    Err(Refusal::new(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE, text))
 }
 
 /// Whether a reservation allows one of the job's QOS and partitions, and has its required nodes
@@ -162,7 +162,7 @@ fn node_count(
     spec: &JobSpec,
     partitions: &[PartitionName],
 ) -> Result<usize, Refusal> {
-    let mut refusal = Refusal::from(Errno::RequestedNodeConfigUnavailable);
+    let mut refusal = Refusal::from(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE);
     for name in partitions {
         let Some(partition) = snapshot.partition(name) else { continue };
         let closed = Arc::new(partition.closed_when_idle.clone());
@@ -179,7 +179,7 @@ fn node_count(
         }
         let demands = snapshot.demands(spec, &relaxed(partition), None);
         let Some(last) = demands.last() else {
-            return Err(Refusal::from(Errno::InvalidFeature));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_FEATURE));
         };
         if let Some(count) = demands.iter().find_map(fits) {
             return Ok(count);
@@ -200,11 +200,11 @@ fn relaxed(partition: &PartitionView) -> flurm_model::PartitionConf {
 /// Why a demand can never be met.
 fn never(demand: &Demand, snapshot: &Snapshot, partition: &PartitionView) -> Refusal {
     if let Some(text) = demand.near.as_ref().and_then(|near| near.misfit(demand)) {
-        return Refusal::new(Errno::RequestedTopoConfigUnavailable, text);
+        return Refusal::new(Errno::ESLURM_REQUESTED_TOPO_CONFIG_UNAVAILABLE, text);
     }
     let demand = demand.fenced(&Arc::new(partition.closed_when_idle.clone()));
     let shortages = demand.shortages(&snapshot.nodes, &partition.nodes);
     let text =
         summary(&shortages, &format!("partition {}", partition.conf.name), Supply::Configured);
-    Refusal::new(Errno::RequestedNodeConfigUnavailable, text)
+    Refusal::new(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE, text)
 }

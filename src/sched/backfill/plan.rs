@@ -106,7 +106,7 @@ impl<'a> Backfill<'a> {
             has_stale_booking: false,
             cached: BTreeMap::new(),
             floors: BTreeMap::new(),
-            delay_limit: Time(i64::MAX),
+            delay_limit: Time::MAX,
             uses_learned_limits: policy.learns_run_times,
         }
     }
@@ -198,7 +198,7 @@ impl<'a> Backfill<'a> {
 
     /// When bookings first leave a node no CPU.
     pub(crate) fn open_until(&self, node: usize) -> Time {
-        self.timeline.as_ref().map_or(Time(i64::MAX), |timeline| timeline.open_until(node))
+        self.timeline.as_ref().map_or(Time::MAX, |timeline| timeline.open_until(node))
     }
 
     /// Until when a job may overrun the bookings so far.
@@ -230,7 +230,7 @@ impl<'a> Backfill<'a> {
         let mut ends = Vec::with_capacity(leaves.len());
         for of_job in leaves.chunk_by(|one, other| one.job == other.job) {
             let learned = || self.policy.learned_end(of_job[0].job, self.snapshot.now);
-            let end = self.uses_learned_limits.then(learned).flatten().unwrap_or(Time(i64::MAX));
+            let end = self.uses_learned_limits.then(learned).flatten().unwrap_or(Time::MAX);
             ends.extend(of_job.iter().map(|leave| leave.at.min(end)));
         }
         ends
@@ -333,8 +333,8 @@ impl<'a> Backfill<'a> {
         if idle == 0 || demand.contiguous {
             return;
         }
-        let rounded = Span(slot.from.since(Time(0)).0.next_multiple_of(BUSY_RESOLUTION.0));
-        let from = if is_exact { slot.from } else { Time(0) + rounded };
+        let rounded = Span(slot.from.since(Time::EPOCH).0.next_multiple_of(BUSY_RESOLUTION.0));
+        let from = if is_exact { slot.from } else { Time::EPOCH + rounded };
         let busy = timeline.place_on_busy_nodes(demand, usable, length, from, gate);
         if let Some(busy) = busy.filter(|busy| timeline.idle_count(busy) < idle) {
             slot.placed = busy;

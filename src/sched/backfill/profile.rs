@@ -3,7 +3,7 @@
 use flurm_base::Time;
 
 /// The end of time.
-const END: Time = Time(i64::MAX);
+const END: Time = Time::MAX;
 
 /// Usage of a node at an instant, or its peak over an interval.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -214,7 +214,7 @@ mod tests {
     }
 
     fn seen(profile: &Profile, from: i64, until: i64) -> (u32, u64, u32) {
-        let most = profile.over(Time(from), Time(until));
+        let most = profile.over(Time::from_micros(from), Time::from_micros(until));
         (most.counts.cpus, most.counts.memory_mb, most.counts.jobs)
     }
 
@@ -222,58 +222,60 @@ mod tests {
     fn a_window_sees_the_most_of_each_resource() {
         let mut taken = cpus(5);
         taken.counts.jobs = 2;
-        let mut profile = constant(Time(0), taken);
-        profile.leave(Time(10), &cpus(3));
-        profile.leave(Time(20), &cpus(2));
+        let mut profile = constant(Time::EPOCH, taken);
+        profile.leave(Time::from_micros(10), &cpus(3));
+        profile.leave(Time::from_micros(20), &cpus(2));
         assert_eq!(seen(&profile, 0, 100), (5, 50, 2));
         assert_eq!(seen(&profile, 10, 100), (2, 20, 1));
         assert_eq!(seen(&profile, 9, 11), (5, 50, 2));
         assert_eq!(seen(&profile, 20, 21), (0, 0, 0));
-        profile.take(Time(15), Time(30), &cpus(4));
+        profile.take(Time::from_micros(15), Time::from_micros(30), &cpus(4));
         assert_eq!(seen(&profile, 10, 15), (2, 20, 1), "the end is not part of a window");
         assert_eq!(seen(&profile, 10, 16), (6, 60, 2));
         assert_eq!(seen(&profile, 25, 40), (4, 40, 1));
         assert_eq!(seen(&profile, 30, 40), (0, 0, 0));
-        profile.give(Time(15), Time(30), &cpus(4));
+        profile.give(Time::from_micros(15), Time::from_micros(30), &cpus(4));
         assert_eq!(seen(&profile, 12, 40), (2, 20, 1), "what was given back is free again");
     }
 
     #[test]
     fn generic_resources_are_seen_by_themselves() {
         let gres = |gres: Vec<u64>| Use { gres, ..cpus(1) };
-        let mut profile = constant(Time(0), cpus(1));
-        profile.take(Time(10), Time(20), &gres(vec![0, 2]));
-        profile.take(Time(15), Time(30), &gres(vec![1]));
-        assert_eq!(profile.gres_over(Time(0), Time(10)), Vec::<u64>::new());
-        assert_eq!(profile.gres_over(Time(0), Time(16)), [1, 2]);
-        assert_eq!(profile.gres_over(Time(20), Time(40)), [1]);
-        profile.give(Time(10), Time(20), &gres(vec![0, 2]));
-        assert_eq!(profile.gres_over(Time(0), Time(40)), [1, 0]);
+        let mut profile = constant(Time::EPOCH, cpus(1));
+        profile.take(Time::from_micros(10), Time::from_micros(20), &gres(vec![0, 2]));
+        profile.take(Time::from_micros(15), Time::from_micros(30), &gres(vec![1]));
+        assert_eq!(profile.gres_over(Time::EPOCH, Time::from_micros(10)), Vec::<u64>::new());
+        assert_eq!(profile.gres_over(Time::EPOCH, Time::from_micros(16)), [1, 2]);
+        assert_eq!(profile.gres_over(Time::from_micros(20), Time::from_micros(40)), [1]);
+        profile.give(Time::from_micros(10), Time::from_micros(20), &gres(vec![0, 2]));
+        assert_eq!(profile.gres_over(Time::EPOCH, Time::from_micros(40)), [1, 0]);
     }
 
     #[test]
     fn a_window_with_no_cpu_left_is_not_looked_through() {
-        let mut profile = constant(Time(0), cpus(2));
-        profile.take(Time(10), Time(20), &cpus(2));
+        let mut profile = constant(Time::EPOCH, cpus(2));
+        profile.take(Time::from_micros(10), Time::from_micros(20), &cpus(2));
         let seen = |from, until, cpus| {
-            profile.counts_over(Time(from), Time(until), cpus).map(|most| most.cpus)
+            profile
+                .counts_over(Time::from_micros(from), Time::from_micros(until), cpus)
+                .map(|most| most.cpus)
         };
         assert_eq!(seen(0, 10, 4), Some(2));
         assert_eq!(seen(0, 11, 4), None);
         assert_eq!(seen(20, 30, 4), Some(2));
         assert_eq!(seen(0, 5, 2), None);
         let full = |cpus| profile.full_until(cpus);
-        assert_eq!((full(4), full(2), full(1)), (Time(0), END, END));
-        profile.take(Time(0), Time(10), &cpus(2));
-        assert_eq!(profile.full_until(4), Time(20));
+        assert_eq!((full(4), full(2), full(1)), (Time::EPOCH, END, END));
+        profile.take(Time::EPOCH, Time::from_micros(10), &cpus(2));
+        assert_eq!(profile.full_until(4), Time::from_micros(20));
     }
 
     #[test]
     fn an_empty_window_and_a_time_before_now_are_the_first_moment() {
-        let mut profile = constant(Time(100), cpus(1));
-        profile.leave(Time(50), &cpus(1));
+        let mut profile = constant(Time::from_micros(100), cpus(1));
+        profile.leave(Time::from_micros(50), &cpus(1));
         assert_eq!(seen(&profile, 0, 1), (0, 0, 0));
-        profile.take(Time(100), Time(100), &cpus(9));
+        profile.take(Time::from_micros(100), Time::from_micros(100), &cpus(9));
         assert_eq!(seen(&profile, 100, 100), (0, 0, 0));
     }
 }

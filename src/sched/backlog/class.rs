@@ -49,19 +49,19 @@ fn is_unique(job: &Job) -> bool {
         || job.tasks_waiting() > 0
         || job.spec.deadline.is_some()
         || job.spec.requests.switches.is_some()
-        || job.dependency_reason(Time(i64::MIN)) != lasting_dependency(job)
+        || job.dependency_reason(Time::MIN) != lasting_dependency(job)
 }
 
 /// The dependency reason that remains when all `after` delays have expired.
 fn lasting_dependency(job: &Job) -> Option<Reason> {
-    job.dependency_reason(Time(i64::MAX))
+    job.dependency_reason(Time::MAX)
 }
 
 /// The time before which the job cannot start unless its record changes.
 pub(super) fn eligible_from(job: &Job) -> Time {
     match job.hold == Hold::None && lasting_dependency(job).is_none() {
-        true => job.spec.begin.unwrap_or(Time(i64::MIN)),
-        false => Time(i64::MAX),
+        true => job.spec.begin.unwrap_or(Time::MIN),
+        false => Time::MAX,
     }
 }
 
@@ -102,10 +102,9 @@ pub(super) struct Position {
 
 impl Position {
     /// Sorts before the position of every job.
-    pub(super) const FIRST: Self = Self { rank: i64::MIN, submit: Time(i64::MIN), job: JobId(0) };
+    pub(super) const FIRST: Self = Self { rank: i64::MIN, submit: Time::MIN, job: JobId(0) };
     /// No job's position sorts after it.
-    pub(super) const LAST: Self =
-        Self { rank: i64::MAX, submit: Time(i64::MAX), job: JobId(u32::MAX) };
+    pub(super) const LAST: Self = Self { rank: i64::MAX, submit: Time::MAX, job: JobId(u32::MAX) };
 }
 
 /// The sort key of a class's members. Their computed priorities differ only in the age factor, so
@@ -136,7 +135,9 @@ impl Order {
         let is_computed = job.hold == Hold::None && !job.priority_fixed;
         let rank = match self {
             Self::Submission if is_computed => 0,
-            Self::Accrual if is_computed => job.accrues_since().map_or(i64::MAX, |since| since.0),
+            Self::Accrual if is_computed => {
+                job.accrues_since().map_or(i64::MAX, |since| since.micros())
+            }
             Self::Priority | Self::Submission | Self::Accrual => -i64::from(job.priority),
         };
         Position { rank, submit: job.queued_at(), job: job.id }

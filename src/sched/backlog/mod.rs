@@ -16,9 +16,9 @@ mod tests;
 
 use std::sync::Arc;
 
-use flurm_base::{JobId, Time};
+use flurm_base::{CowSet, JobId, Time};
 use flurm_model::{Cluster, Job};
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 
 use self::class::{ClassKey, Order, Position, eligible_from};
 use self::fronts::Fronts;
@@ -54,7 +54,7 @@ pub struct Backlog {
     order: Order,
     classes: OrdMap<ClassKey, Class>,
     /// Members by [`Class::id`].
-    members: OrdSet<(u64, Position)>,
+    members: CowSet<(u64, Position)>,
     /// Empty unless the order is [`Order::Priority`].
     fronts: Fronts,
     id_next: u64,
@@ -81,7 +81,7 @@ impl Backlog {
             cluster: Arc::clone(&cluster),
             order: Order::of(&cluster),
             classes: OrdMap::new(),
-            members: OrdSet::new(),
+            members: CowSet::default(),
             fronts: Fronts::default(),
             id_next: 0,
         };
@@ -135,11 +135,11 @@ impl Backlog {
         flurm_base::work::tick();
         let (key, position) = (ClassKey::of(job), self.order.position(job));
         let class = self.classes.get_mut(&key).expect("an indexed job has a class");
-        self.members.remove(&(class.id, position)).expect("an indexed job is a member");
+        assert!(self.members.remove(&(class.id, position)), "an indexed job is a member");
         let old_front = class.front;
         class.len -= 1;
         if class.len > 0 && old_front == position {
-            let next = self.members.get_next(&(class.id, Position::FIRST));
+            let next = self.members.range((class.id, Position::FIRST)..).next();
             class.front = next.expect("the class has another member").1;
         }
         let class = *class;
@@ -152,7 +152,7 @@ impl Backlog {
     /// Follows a change of the members of a class.
     fn update_front(&mut self, key: &ClassKey, class: &Class, old: Option<Position>) {
         let new = (class.len > 0).then_some(class.front);
-        if self.order == Order::Priority && class.eligible_from < Time(i64::MAX) && old != new {
+        if self.order == Order::Priority && class.eligible_from < Time::MAX && old != new {
             self.fronts.update(key, old, new);
         }
     }

@@ -12,7 +12,7 @@ use crate::select::place::units_at;
 /// The number of nodes that are tried before the default choice stands.
 const ATTEMPTS_MAX: usize = 8;
 /// The end of a job without a time limit.
-const NEVER: Time = Time(i64::MAX);
+const NEVER: Time = Time::MAX;
 
 impl<'a> Pass<'a> {
     /// Moves a job from the node of `placed` to the one of equal weight whose last job it outlasts

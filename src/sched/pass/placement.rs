@@ -58,7 +58,7 @@ impl<'r> NodeRequest<'_, 'r> {
 }
 
 /// A time at which all running jobs have ended.
-pub(super) const VACANT: Time = Time(i64::MAX);
+pub(super) const VACANT: Time = Time::MAX;
 
 impl<'a> Pass<'a> {
     /// Returns the job's alternative demands, most preferred first.

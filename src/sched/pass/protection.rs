@@ -71,7 +71,7 @@ impl Pass<'_> {
     pub(super) fn keep_freed_nodes(&mut self, job: &JobView, demand: &Demand, allowed: &[usize]) {
         let (now, interval) = (self.snapshot.now, self.policy.booking.interval);
         let Some(cluster) = self.policy.cluster().filter(|_| interval.0 > 0) else { return };
-        let cycle = now - Span(now.since(Time(0)).0 % interval.0);
+        let cycle = now - Span(now.since(Time::EPOCH).0 % interval.0);
         let is_freed = |at: &usize| {
             let node = &self.nodes[*at];
             let last_busy = || cluster.node(&node.name)?.last_busy;

@@ -366,12 +366,15 @@ fn infeasible_job_is_refused_with_the_closest_fit() {
     };
     assert_eq!(feasible(&s, &wants(6, None), &main), Ok(()));
     let refusal = feasible(&s, &wants(7, None), &main).expect_err("7 CPUs of 6");
-    assert_eq!(refusal.errno, Errno::RequestedNodeConfigUnavailable);
+    assert_eq!(refusal.errno, Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE);
     let text = "needs 7 CPUs; the total configured in partition main is 6";
     assert_eq!(refusal.text, text);
     assert!(feasible(&s, &wants(5, Some(1)), &main).is_err());
     let odd = job_spec! { features: Some(String::from("a|")), ..wants(1, None) };
-    assert_eq!(feasible(&s, &odd, &main).map_err(|no| no.errno), Err(Errno::InvalidFeature));
+    assert_eq!(
+        feasible(&s, &odd, &main).map_err(|no| no.errno),
+        Err(Errno::ESLURM_INVALID_FEATURE)
+    );
 }
 
 #[test]
@@ -520,6 +523,6 @@ fn a_job_keeps_its_reason_in_the_last_second_of_its_reservation() {
         });
         line(&s)
     };
-    assert_eq!(shown(flurm_base::Time(0), NOW), "1=QOSGrpJobsLimit");
+    assert_eq!(shown(flurm_base::Time::EPOCH, NOW), "1=QOSGrpJobsLimit");
     assert_eq!(shown(NOW + Span::secs(60), NOW + Span::secs(120)), "1=Reservation");
 }

@@ -122,7 +122,7 @@ fn stops(cluster: &Cluster, running: &Job, waiting: &Job) -> Stops {
     if !cluster.is_gang_scheduled(running) || !cluster.is_gang_scheduled(waiting) || own > other {
         return Stops::Never;
     }
-    let began = running.suspend.or(running.start).unwrap_or(Time(0));
+    let began = running.suspend.or(running.start).unwrap_or(Time::EPOCH);
     match (own < other, running.launch) {
         // A job cannot be suspended before its launch.
         (_, Launch::Needed { since }) => Stops::At(since + cluster.settings().preemption.slice),

@@ -292,7 +292,7 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
     };
     let config = Config { nodes, partitions: vec![main], ..Config::default() };
     let mut cluster = new_state();
-    cluster.apply(&Operation::configure(Box::new(config.clone())).at(Time(0)));
+    cluster.apply(&Operation::configure(Box::new(config.clone())).at(Time::EPOCH));
     let views: BTreeMap<&NodeName, &NodeView> =
         snapshot.nodes.iter().map(|view| (&view.name, view)).collect();
     for node in names.iter().filter(|name| views[name].usable) {
@@ -305,7 +305,7 @@ fn replicated(snapshot: &Snapshot) -> (Cluster, Config) {
             real_memory_mb: view.memory_mb,
             ..NodeFacts::default()
         };
-        let (at, node, facts) = (Time(1), node.clone(), Box::new(facts));
+        let (at, node, facts) = (Time::from_micros(1), node.clone(), Box::new(facts));
         cluster.apply(
             &Operation::NodeRegistered { node, facts, running: Vec::new(), features: None }.at(at),
         );

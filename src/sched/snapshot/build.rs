@@ -425,11 +425,11 @@ fn view_under_qos(
             calculator.is_below_threshold(job, partition).then_some(Reason::QosUsageThreshold)
         })
     };
-    let mut partitions = job.partitions.clone();
+    let mut partitions = job.partitions.to_vec();
     partitions.retain(|partition| invalid(partition).is_none());
     let mut depends = job.dependency_reason(now).or_else(|| cluster.burst_reason(job));
     if partitions.is_empty() {
-        partitions.clone_from(&job.partitions);
+        partitions = job.partitions.to_vec();
         // A requeue is not validated, so only the next attempt to start the job finds the cause.
         let is_delayed = job.restarts > 0 && job.spec.begin.is_some_and(|begin| begin > now);
         depends = depends.or_else(|| partitions.iter().find_map(invalid).filter(|_| !is_delayed));

@@ -1,5 +1,7 @@
 //! Answers that many requests share.
 
+use flurm_base::slurm::{Errno, Refusal};
+
 use crate::Wire;
 
 /// The outcome of a request as a Slurm error number; 0 is success. 8001, 4020.
@@ -16,4 +18,19 @@ pub struct RcMsg {
     pub return_code: u32,
     /// Message for the client to print.
     pub err_msg: Option<String>,
+}
+
+impl From<Errno> for crate::Message {
+    fn from(errno: Errno) -> Self {
+        Self::ResponseSlurmRc(ReturnCode { return_code: errno.0 })
+    }
+}
+
+impl From<Refusal> for crate::Message {
+    fn from(Refusal { errno, text }: Refusal) -> Self {
+        match text.is_empty() {
+            true => errno.into(),
+            false => Self::ResponseSlurmRcMsg(RcMsg { return_code: errno.0, err_msg: Some(text) }),
+        }
+    }
 }

@@ -202,7 +202,7 @@ impl Leader {
                 Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at)
             }
             Order::Signal { job, attempt, sequence, .. } => {
-                Operation::SignalDelivered { job, attempt, sequence }.at(Time(0))
+                Operation::SignalDelivered { job, attempt, sequence }.at(Time::EPOCH)
             }
             Order::Suspend { job, attempt, node, sequence, .. } => {
                 Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at)

@@ -89,7 +89,13 @@ impl Leader {
     /// Returns the messages for the accounting storage.
     fn records(&self) -> String {
         let flags = self.cluster.settings().recording.flags;
-        let target = Target { cluster: "c", ids: &Ids::default(), flags, takes_indexes: true };
+        let target = Target {
+            cluster: "c",
+            ids: &Ids::default(),
+            flags,
+            has_usage: true,
+            takes_indexes: true,
+        };
         let records = self.cluster.outbox(Queue::Accounting).after(0);
         let messages = records.flat_map(|(_, record)| accounting::messages(record, &target));
         format!("{:?}", messages.collect::<Vec<_>>())

@@ -90,8 +90,9 @@ impl<'m, 'h> Start<'m, 'h> {
         let (model, change, desc) = (self.model, self.change, self.desc);
         let Some(before) = change.before.filter(|it| it.restarts == 0) else { return Ok(()) };
         if self.keeps("begin_time") && model.has_true_clocks {
-            let begin =
-                model.history.virtual_time(Time(desc.begin_time.0.saturating_mul(1_000_000)));
+            let begin = model
+                .history
+                .virtual_time(Time::from_micros(desc.begin_time.0.saturating_mul(1_000_000)));
             ensure!(begin <= change.commit.decided + SECOND, "it starts before its begin time");
         }
         if self.keeps("dependency") {

@@ -114,7 +114,7 @@ pub(super) fn render_job(job: &JobExplanation, now: Time) -> String {
         lines.push(String::from("  nothing blocks it; the next scheduling pass can start it"));
     }
     lines.extend(job.findings.iter().map(|finding| format!("  {}", finding.line())));
-    let start = job.expected_start.map(|secs| Time(secs.saturating_mul(1_000_000)));
+    let start = job.expected_start.map(|secs| Time::from_micros(secs.saturating_mul(1_000_000)));
     if let Some(start) = start.filter(|start| *start > now) {
         let on =
             job.expected_nodes.as_ref().map(|nodes| format!(" on {nodes}")).unwrap_or_default();

@@ -152,7 +152,7 @@ async fn history(client: &Client<Tokio>) -> Result<(), OperateError> {
         let same = entry.same_as.map(|number| format!(" (same as {number})")).unwrap_or_default();
         [
             entry.number.to_string(),
-            time_text(Time(entry.time.saturating_mul(1_000_000))),
+            time_text(Time::from_micros(entry.time.saturating_mul(1_000_000))),
             if entry.in_force { "yes" } else { "no" }.to_owned(),
             format!("{summary}{same}"),
         ]

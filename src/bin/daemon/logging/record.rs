@@ -72,7 +72,7 @@ impl Record {
             let name = name.strip_prefix(JSON_ONLY).unwrap_or(name);
             object.insert(if name == "job" { "job_id" } else { name }.to_owned(), value.clone());
         }
-        let time = jiff::Timestamp::from_microsecond(now.0).unwrap_or_default();
+        let time = jiff::Timestamp::from_microsecond(now.micros()).unwrap_or_default();
         let common: [(&str, Value); 6] = [
             ("time", format!("{time:.3}").into()),
             ("level", self.level().into()),
@@ -164,7 +164,7 @@ pub(super) mod tests {
         let record = record(|| {
             tracing::warn!(job = 7, json.state = "FAILED", level = "forged", "job {name}");
         });
-        let line = record.json("flurmd", Time(1_500_000));
+        let line = record.json("flurmd", Time::from_micros(1_500_000));
         assert_eq!(super::super::escaped(&line), line);
         let json: Value = serde_json::from_str(&line).unwrap();
         assert_eq!(json["time"], "1970-01-01T00:00:01.500Z");

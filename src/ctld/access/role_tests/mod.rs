@@ -12,7 +12,7 @@ use crate::request::code;
 use crate::test_support::request_from;
 use crate::{Action, Identity, Request, cluster_config, committed, decide};
 
-const NOW: Time = Time(1_000_000_000);
+const NOW: Time = Time::from_micros(1_000_000_000);
 const STRANGER: u32 = 1000;
 const OWNER: u32 = 1001;
 const COORDINATOR: u32 = 1002;

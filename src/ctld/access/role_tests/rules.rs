@@ -231,7 +231,7 @@ fn local_errno(site: &Site, uid: u32, message: &Message, parameters: &str) -> u3
             let policy = TokenPolicy::new(&parameters, true, caller.is_slurm_user(settings))?;
             policy.grant(query, Some(format!("u{uid}"))).map(drop)
         });
-    result.map_or_else(|refused| refused.errno, |()| 0)
+    result.map_or_else(|refused| refused.errno.0, |()| 0)
 }
 
 /// The error that `uid` gets, or [`OMITTED`] for a listing without the owner's objects.

@@ -143,7 +143,7 @@ fn operator_may_exceed_limits_but_not_run_in_a_restricted_partition() {
     assert_eq!(change(&mut site, OPERATOR, |desc| desc.pn_min_memory = 2_000), 0);
     assert_eq!(change(&mut site, OWNER, |desc| desc.time_limit = 400), 0, "shortening is free");
     assert_eq!(change(&mut site, OWNER, |desc| desc.priority = 0), 0, "so is holding");
-    let unavailable = Errno::RequestedPartConfigUnavailable.number();
+    let unavailable = Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE.0;
     assert_eq!(change(&mut site, OPERATOR, set!(partition = "roots")), unavailable);
     let reason = site.cluster.partition_reason(site.cluster.job(JobId(1)).unwrap());
     assert_eq!(reason, Some(flurm_model::Reason::PartitionConfig));
@@ -152,7 +152,7 @@ fn operator_may_exceed_limits_but_not_run_in_a_restricted_partition() {
 #[test]
 fn longer_time_limit_must_fit_the_new_partition() {
     let both: Edit = |desc| (desc.partition, desc.time_limit) = (Some("small".into()), 21);
-    assert_eq!(change(&mut with_job(|_| ()), OWNER, both), Errno::InvalidTimeLimit.number());
+    assert_eq!(change(&mut with_job(|_| ()), OWNER, both), Errno::ESLURM_INVALID_TIME_LIMIT.0);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn some_fields_need_an_operator_or_an_administrator() {
     let mut site = with_job(|desc| desc.nice = crate::job::submit::NICE_OFFSET + 9);
     for (index, (least, edit)) in cases.into_iter().enumerate() {
         for uid in OWNER..=least {
-            let expected = if uid == least { 0 } else { Errno::AccessDenied.number() };
+            let expected = if uid == least { 0 } else { Errno::ESLURM_ACCESS_DENIED.0 };
             assert_eq!(change(&mut site.clone(), uid, edit), expected, "case {index}, uid {uid}");
         }
     }
@@ -183,7 +183,7 @@ fn some_fields_need_an_operator_or_an_administrator() {
 fn account_label_follows_the_account() {
     let mut site = Site::new(config("MCSPlugin=mcs/account\nMCSParameters=enforced\n"));
     site.accept(OWNER, &submit(batch()));
-    let invalid = Errno::InvalidMcsLabel.number();
+    let invalid = Errno::ESLURM_INVALID_MCS_LABEL.0;
     assert_eq!(change(&mut site, OWNER, set!(mcs_label = "arts")), invalid);
     assert_eq!(change(&mut site, OWNER, set!(account = "arts")), 0);
     let label = &site.cluster.job(JobId(1)).unwrap().spec.requests.mcs_label;
@@ -202,7 +202,7 @@ fn update_beyond_a_limit_takes_effect() {
         let before = request(&site);
         let error = change(&mut site, OWNER, *excessive);
         assert!(
-            [0, Errno::RequestedPartConfigUnavailable.number()].contains(&error),
+            [0, Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE.0].contains(&error),
             "case {index}"
         );
         assert_ne!(request(&site), before, "case {index}");
@@ -216,7 +216,7 @@ fn slurmrestd_cancels_a_named_job_but_never_all_jobs() {
     let all =
         flurm_wire::messages::KillJobs { user_id: 99, state: 12, signal: 9, ..Default::default() };
     let one = flurm_wire::messages::KillJobs { jobs: vec!["1".into()], ..all.clone() };
-    let invalid = flurm_wire::Errno::ESLURM_SIGNAL_JOBS_INVALID.0;
+    let invalid = Errno::ESLURM_SIGNAL_JOBS_INVALID.0;
     assert_eq!(errno(&site.send(OPERATOR, &Message::RequestKillJobs(Box::new(all)))), invalid);
     assert_eq!(errno(&site.send(OWNER, &Message::RequestKillJobs(Box::new(one)))), 0);
     assert!(site.cluster.job(JobId(1)).unwrap().is_finished());
@@ -225,7 +225,7 @@ fn slurmrestd_cancels_a_named_job_but_never_all_jobs() {
 #[test]
 fn an_empty_account_is_refused() {
     let message = update(edited(JobDesc::default(), set!(account = "")));
-    assert_eq!(errno(&with_job(|_| ()).send(OWNER, &message)), Errno::InvalidAccount.number());
+    assert_eq!(errno(&with_job(|_| ()).send(OWNER, &message)), Errno::ESLURM_INVALID_ACCOUNT.0);
 }
 
 #[test]

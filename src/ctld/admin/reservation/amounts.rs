@@ -1,12 +1,13 @@
 //! The counts in a request: `NodeCnt`, `CoreCnt`, `Licenses` and `TRES`.
 
 use flurm_base::license::LicenseList;
-use flurm_model::{AssociationSource, BUILT_IN_TRES, Cluster, Errno, GresGrant, Reservation};
+use flurm_model::{
+    AssociationSource, BUILT_IN_TRES, Cluster, Errno, GresGrant, Refusal, Reservation,
+};
 use flurm_wire::NO_VAL;
 use flurm_wire::records::UpdateReservation;
 
 use super::refuse_if;
-use crate::refused::Refused;
 
 /// The counts that a request gives.
 #[derive(Default)]
@@ -19,7 +20,7 @@ pub(super) struct Amounts {
 
 impl Amounts {
     /// Merges `TRES` with the other counts (`_parse_tres_str`).
-    pub(super) fn of(change: &UpdateReservation, cluster: &Cluster) -> Result<Self, Refused> {
+    pub(super) fn of(change: &UpdateReservation, cluster: &Cluster) -> Result<Self, Refusal> {
         let is_given = |count: &u32| *count != NO_VAL;
         let nodes = change.node_cnt.iter().copied().filter(is_given).reduce(u32::saturating_add);
         let mut cores: Vec<u32> = change.core_cnt.iter().copied().filter(is_given).collect();
@@ -34,22 +35,26 @@ impl Amounts {
         }
         let text = "TRES=license/<name>=<num> and Licenses=<name>:<num> are mutually exclusive";
         let is_twice = change.licenses.is_some() && !amounts.licenses.is_empty();
-        refuse_if(is_twice, Errno::InvalidLicenses, text)?;
+        refuse_if(is_twice, Errno::ESLURM_INVALID_LICENSES, text)?;
         Ok(amounts)
     }
 
     /// One item of `TRES`, such as `gres/gpu:tesla=2`.
-    fn add_tres(&mut self, item: &str, cluster: &Cluster) -> Result<(), Refused> {
+    fn add_tres(&mut self, item: &str, cluster: &Cluster) -> Result<(), Refusal> {
         let (name, count) = item.split_once('=').unwrap_or((item, "1"));
-        refuse_if(!is_tres(name, cluster), Errno::InvalidTres, "")?;
+        refuse_if(!is_tres(name, cluster), Errno::ESLURM_INVALID_TRES, "")?;
         match (name.split_once('/'), count.parse::<u32>()) {
             (None, Ok(count)) if name.eq_ignore_ascii_case("node") => {
                 let text = "TRES=node=<num> and Nodes=<num> are mutually exclusive";
-                refuse_if(self.nodes.replace(count).is_some(), Errno::InvalidNodeCount, text)?;
+                refuse_if(
+                    self.nodes.replace(count).is_some(),
+                    Errno::ESLURM_INVALID_NODE_COUNT,
+                    text,
+                )?;
             }
             (None, Ok(count)) if name.eq_ignore_ascii_case("cpu") => {
                 let text = "TRES=cpu=<num> and CoreCnt=<num> are mutually exclusive";
-                refuse_if(!self.cores.is_empty(), Errno::InvalidCpuCount, text)?;
+                refuse_if(!self.cores.is_empty(), Errno::ESLURM_INVALID_CPU_COUNT, text)?;
                 self.cores = vec![count];
             }
             (Some(("license", name)), Ok(count)) => {
@@ -65,7 +70,7 @@ impl Amounts {
             }
             _ => {
                 let text = format!("TRES={item} is not supported by this controller");
-                return Err(Refused::because(Errno::NotSupported.number(), text));
+                return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
             }
         }
         Ok(())
@@ -79,7 +84,7 @@ impl Amounts {
         is_timed: bool,
         cluster: &Cluster,
         wanted: &mut Reservation,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), Refusal> {
         if let Some(text) = change.burst_buffer.as_deref() {
             wanted.burst_buffer = (!text.is_empty()).then(|| text.to_owned());
         }
@@ -89,7 +94,7 @@ impl Amounts {
             Some("") => Vec::new(),
             Some(text) => {
                 let list = LicenseList::parse(text).filter(|list| !list.any);
-                list.ok_or(Errno::InvalidLicenses)?.items
+                list.ok_or(Errno::ESLURM_INVALID_LICENSES)?.items
             }
         };
         for (name, _) in &mut wanted.licenses {
@@ -107,7 +112,7 @@ impl Amounts {
             let count: u64 = like.map(|(_, count)| u64::from(*count)).sum();
             cluster.licenses().any(|one| one.name == name && count <= one.total.into())
         };
-        refuse_if(!wanted.licenses.iter().all(exists), Errno::InvalidLicenses, "")
+        refuse_if(!wanted.licenses.iter().all(exists), Errno::ESLURM_INVALID_LICENSES, "")
     }
 }
 

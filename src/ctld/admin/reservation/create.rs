@@ -1,14 +1,13 @@
 //! `scontrol create reservation` (`create_resv`).
 
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Errno, Reservation, reservation_flags as flags};
+use flurm_model::{Cluster, Errno, Refusal, Reservation, reservation_flags as flags};
 use flurm_wire::Release;
 use flurm_wire::records::UpdateReservation;
 
 use super::amounts::Amounts;
 use super::flag_rules::{self, PURGE_AFTER, REPLACING};
 use super::{YEAR, given_duration, given_time, lists, nodes, refuse_if};
-use crate::refused::Refused;
 use crate::request::Rpc;
 
 /// Start and end times may be this far in the past, as in Slurm.
@@ -20,7 +19,7 @@ const SUFFIX_MAX: u64 = 9_999;
 pub(super) fn reservation(
     rpc: Rpc<'_>,
     change: &UpdateReservation,
-) -> Result<Reservation, Refused> {
+) -> Result<Reservation, Refusal> {
     let Rpc { request, cluster, now, .. } = rpc;
     let amounts = Amounts::of(change, cluster)?;
     let mut wanted = Reservation {
@@ -37,8 +36,12 @@ pub(super) fn reservation(
     if wanted.has(REPLACING) {
         let text = "REPLACE or REPLACE_DOWN flags should be used with the NodeCnt reservation \
                     option; do not specify";
-        refuse_if(list.is_some(), Errno::InvalidNodeName, &format!("{text} Nodes"))?;
-        refuse_if(!amounts.cores.is_empty(), Errno::InvalidCpuCount, &format!("{text} CoreCnt"))?;
+        refuse_if(list.is_some(), Errno::ESLURM_INVALID_NODE_NAME, &format!("{text} Nodes"))?;
+        refuse_if(
+            !amounts.cores.is_empty(),
+            Errno::ESLURM_INVALID_CPU_COUNT,
+            &format!("{text} CoreCnt"),
+        )?;
     }
     flag_rules::check_static(&wanted)?;
     nodes::put_partition(change, cluster, &mut wanted)?;
@@ -53,8 +56,8 @@ pub(super) fn reservation(
     // The name is an argument of `ResvProlog` and `ResvEpilog`.
     let is_unsafe = wanted.name.starts_with('-') || wanted.name.contains(char::is_control);
     let text = "a reservation's name may not begin with `-` or have a control character";
-    refuse_if(is_unsafe, Errno::ReservationInvalid, text)?;
-    refuse_if(cluster.reservation(&wanted.name).is_some(), Errno::ReservationNameDup, "")?;
+    refuse_if(is_unsafe, Errno::ESLURM_RESERVATION_INVALID, text)?;
+    refuse_if(cluster.reservation(&wanted.name).is_some(), Errno::ESLURM_RESERVATION_NAME_DUP, "")?;
     lists::check_associations(&wanted, cluster)?;
     Ok(wanted)
 }
@@ -63,7 +66,7 @@ fn put_times(
     change: &UpdateReservation,
     now: Time,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let (end, lasts) = (given_time(change.end_time), given_duration(change));
     wanted.start = given_time(change.start_time).unwrap_or(now);
     if wanted.has(flags::TIME_FLOAT) {
@@ -76,7 +79,11 @@ fn put_times(
         wanted.has_fixed_end = true;
     }
     let first = if wanted.has(flags::FORCE_START) { wanted.end } else { wanted.start };
-    refuse_if(first + LATE_MAX < now || wanted.end <= wanted.start, Errno::InvalidTimeValue, "")
+    refuse_if(
+        first + LATE_MAX < now || wanted.end <= wanted.start,
+        Errno::ESLURM_INVALID_TIME_VALUE,
+        "",
+    )
 }
 
 fn put_resources(
@@ -85,12 +92,12 @@ fn put_resources(
     amounts: Amounts,
     cluster: &Cluster,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     match list {
         Some(text) => nodes::put_list(text, cluster, wanted)?,
         // As in Slurm, `ANY_NODES` selects no nodes by count.
         None if wanted.has(flags::ANY_NODES) => {
-            return refuse_if(!amounts.cores.is_empty(), Errno::InvalidCpuCount, "");
+            return refuse_if(!amounts.cores.is_empty(), Errno::ESLURM_INVALID_CPU_COUNT, "");
         }
         None => wanted.nodes_wanted = amounts.nodes.unwrap_or(0),
     }
@@ -106,14 +113,14 @@ fn put_resources(
 }
 
 /// Every node needs a core. Clients before 23.11 must send one count per listed node.
-fn check_cores(release: u16, wanted: &Reservation) -> Result<(), Refused> {
+fn check_cores(release: u16, wanted: &Reservation) -> Result<(), Refusal> {
     let counts = &wanted.cores_wanted;
     let nodes = wanted.nodes.len().max(wanted.nodes_wanted as usize).max(1);
     let least = if wanted.has(flags::TRES_PER_NODE) { 1 } else { nodes as u64 };
     let is_per_node = release < Release::V23_11.version() && !wanted.nodes.is_empty();
     let total: u64 = counts.iter().copied().map(u64::from).sum();
     if !counts.is_empty() && (total < least || is_per_node && counts.len() != nodes) {
-        return Err(Refused::plain(flurm_wire::Errno::ESLURM_INVALID_CORE_CNT.0));
+        return Err(Refusal::from(Errno::ESLURM_INVALID_CORE_CNT));
     }
     Ok(())
 }

@@ -1,12 +1,11 @@
 //! A reservation's `Flags`, and the combinations that are refused.
 
 use flurm_base::Span;
-use flurm_model::{Errno, Reservation, reservation_flags as flags};
+use flurm_model::{Errno, Refusal, Reservation, reservation_flags as flags};
 use flurm_wire::records::UpdateReservation;
 use flurm_wire::{NO_VAL, NO_VAL64};
 
 use super::refuse_if;
-use crate::refused::Refused;
 
 /// The supported flags.
 const SUPPORTED: u64 = flags::MAINT
@@ -70,12 +69,12 @@ pub(super) fn requests(change: &UpdateReservation, bits: u64) -> bool {
 }
 
 /// Sets and clears the flags, and sets `MaxStartDelay` and the time of `PURGE_COMP`.
-pub(super) fn put(change: &UpdateReservation, wanted: &mut Reservation) -> Result<(), Refused> {
+pub(super) fn put(change: &UpdateReservation, wanted: &mut Reservation) -> Result<(), Refusal> {
     let bits = if change.flags == NO_VAL64 { 0 } else { change.flags };
     let given = bits & !CLEARABLE.iter().fold(REQUEST_ONLY, |all, flag| all | flag << 1);
     if given & !SUPPORTED != 0 {
         let text = format!("reservation flags {:#x} are not supported", given & !SUPPORTED);
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     wanted.flags |= given;
     wanted.is_revised = true;
@@ -96,7 +95,7 @@ pub(super) fn put(change: &UpdateReservation, wanted: &mut Reservation) -> Resul
 }
 
 /// A reservation recurs in at most one way, and not at all if it floats.
-pub(super) fn check_recurrence(wanted: &Reservation, create: bool) -> Result<(), Refused> {
+pub(super) fn check_recurrence(wanted: &Reservation, create: bool) -> Result<(), Refusal> {
     let ways = (wanted.flags & flags::COMES_AGAIN).count_ones();
     let (subject, floating) = match create {
         true => (
@@ -110,13 +109,13 @@ pub(super) fn check_recurrence(wanted: &Reservation, create: bool) -> Result<(),
         ),
     };
     let text = "multiple reoccurring flags. Please specify only one reoccurring flag";
-    refuse_if(ways > 1, Errno::NotSupported, &format!("{subject} {text}"))?;
-    refuse_if(ways > 0 && wanted.has(flags::TIME_FLOAT), Errno::NotSupported, floating)
+    refuse_if(ways > 1, Errno::ESLURM_NOT_SUPPORTED, &format!("{subject} {text}"))?;
+    refuse_if(ways > 0 && wanted.has(flags::TIME_FLOAT), Errno::ESLURM_NOT_SUPPORTED, floating)
 }
 
 /// Nodes are either replaced or fixed.
-pub(super) fn check_static(wanted: &Reservation) -> Result<(), Refused> {
+pub(super) fn check_static(wanted: &Reservation) -> Result<(), Refusal> {
     let is_both = wanted.has(REPLACING) && wanted.has(flags::STATIC | flags::MAINT);
     let text = "REPLACE and REPLACE_DOWN flags cannot be used with STATIC_ALLOC or MAINT flags";
-    refuse_if(is_both, Errno::NotSupported, text)
+    refuse_if(is_both, Errno::ESLURM_NOT_SUPPORTED, text)
 }

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use flurm_model::{AssociationSource, Cluster, Errno, Reservation, enforce};
+use flurm_model::{AssociationSource, Cluster, Errno, Refusal, Reservation, enforce};
 use flurm_wire::records::UpdateReservation;
 
 use super::refuse_if;
-use crate::refused::Refused;
 use crate::request::Request;
 
 fn list(text: &str) -> Vec<String> {
@@ -15,7 +14,7 @@ fn list(text: &str) -> Vec<String> {
 
 /// Refuses lists that mix allowed and denied names, or that add an unknown name. The host looks up
 /// users and groups.
-fn check(change: &UpdateReservation, create: bool, cluster: &Cluster) -> Result<(), Refused> {
+fn check(change: &UpdateReservation, create: bool, cluster: &Cluster) -> Result<(), Refusal> {
     let check = |key: &str, text: Option<&str>, errno: Errno, exists: &dyn Fn(&str) -> bool| {
         let entries = list(text.unwrap_or(""));
         // In an update, `+` and `-` edit the list and may occur together.
@@ -23,32 +22,27 @@ fn check(change: &UpdateReservation, create: bool, cluster: &Cluster) -> Result<
         let signed = entries.iter().filter(|entry| entry.starts_with(signs)).count();
         if signed != 0 && signed != entries.len() {
             let text = format!("{key} mixes names with and without a sign");
-            let has_number = !create || errno != Errno::UserIdMissing;
-            return Err(Refused::because(
-                if has_number { errno.number() } else { super::UNSPECIFIED },
-                text,
-            ));
+            let has_number = !create || errno != Errno::ESLURM_USER_ID_MISSING;
+            return Err(Refusal::new(if has_number { errno } else { Errno::SLURM_ERROR }, text));
         }
         // An update must be able to remove a name that no longer exists.
         let added = entries.iter().filter(|entry| create || !entry.starts_with('-'));
         match added.map(|entry| entry.trim_start_matches(['+', '-'])).find(|name| !exists(name)) {
-            Some(name) => {
-                Err(Refused::because(errno.number(), format!("{key}: {name} is unknown")))
-            }
+            Some(name) => Err(Refusal::new(errno, format!("{key}: {name} is unknown"))),
             None => Ok(()),
         }
     };
     let enforces = |what: u16| cluster.settings().accounting.enforce & what != 0;
-    check("Accounts", change.accounts.as_deref(), Errno::InvalidAccount, &|name| {
+    check("Accounts", change.accounts.as_deref(), Errno::ESLURM_INVALID_ACCOUNT, &|name| {
         let mut all = cluster.associations().iter();
         !enforces(enforce::ASSOCIATIONS) || all.any(|one| one.account.eq_ignore_ascii_case(name))
     })?;
-    check("Users", change.users.as_deref(), Errno::UserIdMissing, &|_| true)?;
-    check("QOS", change.qos.as_deref(), Errno::InvalidQos, &|name| {
+    check("Users", change.users.as_deref(), Errno::ESLURM_USER_ID_MISSING, &|_| true)?;
+    check("QOS", change.qos.as_deref(), Errno::ESLURM_INVALID_QOS, &|name| {
         !enforces(enforce::QOS) || cluster.qos(&name.to_ascii_lowercase()).is_some()
     })?;
     let partitions = change.allowed_parts.as_deref();
-    check("AllowedPartitions", partitions, Errno::InvalidPartitionName, &|name| {
+    check("AllowedPartitions", partitions, Errno::ESLURM_INVALID_PARTITION_NAME, &|name| {
         cluster.partition(name).is_some()
     })
 }
@@ -86,7 +80,7 @@ fn changed_set(
     text: &str,
     create: bool,
     errno: Errno,
-) -> Result<Vec<String>, Refused> {
+) -> Result<Vec<String>, Refusal> {
     let mut names = if text.is_empty() { before.to_vec() } else { changed(before, text, create).0 };
     if !create {
         names.retain(|name| !before.is_empty() || !is_denied(name));
@@ -99,7 +93,7 @@ fn changed_set(
 
 /// With enforced associations, each user needs one, and one in each account if both are allow lists
 /// (`_set_assoc_list`).
-pub(super) fn check_associations(wanted: &Reservation, cluster: &Cluster) -> Result<(), Refused> {
+pub(super) fn check_associations(wanted: &Reservation, cluster: &Cluster) -> Result<(), Refusal> {
     let accounting = &cluster.settings().accounting;
     let is_enforced = accounting.enforce & enforce::ASSOCIATIONS != 0;
     if !is_enforced || accounting.source != AssociationSource::Storage || wanted.users.is_empty() {
@@ -112,7 +106,11 @@ pub(super) fn check_associations(wanted: &Reservation, cluster: &Cluster) -> Res
         let uid = accounting.uids.get(user);
         let is_in = |account: &String| uid.is_some_and(|uid| cluster.is_in_account(*uid, account));
         let is_valid = known.contains(user) && (!are_pairs || wanted.accounts.iter().all(is_in));
-        refuse_if(!is_valid, Errno::InvalidAccount, &format!("user {user} lacks an association"))?;
+        refuse_if(
+            !is_valid,
+            Errno::ESLURM_INVALID_ACCOUNT,
+            &format!("user {user} lacks an association"),
+        )?;
     }
     Ok(())
 }
@@ -124,11 +122,11 @@ pub(super) fn put(
     request: &Request<'_>,
     cluster: &Cluster,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     check(change, create, cluster)?;
     for (names, text, errno) in [
-        (&mut wanted.accounts, &change.accounts, Errno::InvalidAccount),
-        (&mut wanted.users, &change.users, Errno::UserIdMissing),
+        (&mut wanted.accounts, &change.accounts, Errno::ESLURM_INVALID_ACCOUNT),
+        (&mut wanted.users, &change.users, Errno::ESLURM_USER_ID_MISSING),
     ] {
         let Some(text) = text else { continue };
         let (after, were_listed) = changed(names, text, create);
@@ -146,18 +144,26 @@ pub(super) fn put(
         }
     }
     let has_both = !wanted.users.is_empty() && !wanted.groups.is_empty();
-    refuse_if(has_both, Errno::ReservationUserGroup, "")?;
+    refuse_if(has_both, Errno::ESLURM_RESERVATION_USER_GROUP, "")?;
     if let Some(text) = change.qos.as_deref() {
-        wanted.qos =
-            changed_set(&wanted.qos, &text.to_ascii_lowercase(), create, Errno::InvalidQos)?;
+        wanted.qos = changed_set(
+            &wanted.qos,
+            &text.to_ascii_lowercase(),
+            create,
+            Errno::ESLURM_INVALID_QOS,
+        )?;
     }
     if let Some(text) = change.allowed_parts.as_deref() {
-        wanted.partitions_allowed =
-            changed_set(&wanted.partitions_allowed, text, create, Errno::InvalidPartitionName)?;
+        wanted.partitions_allowed = changed_set(
+            &wanted.partitions_allowed,
+            text,
+            create,
+            Errno::ESLURM_INVALID_PARTITION_NAME,
+        )?;
     }
     let lists = [&wanted.users, &wanted.accounts, &wanted.qos, &wanted.partitions_allowed];
     let is_empty = lists.iter().all(|names| names.is_empty()) && wanted.groups.is_empty();
-    refuse_if(is_empty, Errno::ReservationEmpty, "")?;
+    refuse_if(is_empty, Errno::ESLURM_RESERVATION_EMPTY, "")?;
     if let Some(comment) = change.comment.as_deref() {
         wanted.comment = (!comment.is_empty()).then(|| comment.to_owned());
     }

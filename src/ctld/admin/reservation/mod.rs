@@ -11,16 +11,13 @@ mod update;
 mod view;
 
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Errno, Operation, reservation_flags as flags};
+use flurm_model::{Cluster, Errno, Operation, Refusal, reservation_flags as flags};
 use flurm_wire::records::{ReservationName, UpdateReservation};
 use flurm_wire::{INFINITE, Message, NO_VAL, UnixTime};
 
 use crate::action::Action;
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Request, Rpc};
 
-/// `SLURM_ERROR`.
-pub(crate) const UNSPECIFIED: u32 = u32::MAX;
 /// Duration of an unlimited reservation.
 const YEAR: Span = Span::secs(365 * 24 * 3_600);
 
@@ -29,7 +26,7 @@ pub(crate) fn answer(
     rpc: Rpc<'_>,
     change: &UpdateReservation,
     create: bool,
-) -> Result<Action, Refused> {
+) -> Result<Action, Refusal> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     check_user(request, change.name.as_deref(), cluster)?;
@@ -45,7 +42,7 @@ pub(crate) fn answer(
         let skip = UpdateReservation { name, flags: flags::SKIP, ..UpdateReservation::default() };
         (update::reservation(rpc, &skip)?, ReplyKind::Code)
     } else {
-        return Err(Errno::UserIdMissing.into());
+        return Err(Errno::ESLURM_USER_ID_MISSING.into());
     };
     let (by, reservation) = (caller.actor(settings), Box::new(wanted));
     let command = Operation::PutReservation { by, create, reservation }.at(now);
@@ -53,7 +50,7 @@ pub(crate) fn answer(
 }
 
 /// Handles `scontrol delete reservation`: for operators and, with `USER_DELETE`, its users.
-pub(crate) fn delete(rpc: Rpc<'_>, msg: &ReservationName) -> Result<Action, Refused> {
+pub(crate) fn delete(rpc: Rpc<'_>, msg: &ReservationName) -> Result<Action, Refusal> {
     let Rpc { request, caller, cluster, now } = rpc;
     let settings = cluster.settings();
     check_user(request, msg.name.as_deref(), cluster)?;
@@ -64,7 +61,7 @@ pub(crate) fn delete(rpc: Rpc<'_>, msg: &ReservationName) -> Result<Action, Refu
 
 /// Admits operators and, with `USER_DELETE` or `user_resv_delete`, the reservation's users
 /// (`validate_resv_uid`).
-fn check_user(request: &Request<'_>, name: Option<&str>, cluster: &Cluster) -> Result<(), Refused> {
+fn check_user(request: &Request<'_>, name: Option<&str>, cluster: &Cluster) -> Result<(), Refusal> {
     let known = name.and_then(|name| cluster.reservation(name));
     let all_are_open = cluster.settings().users_delete_reservations;
     let open = known.filter(|one| all_are_open || one.has(flags::USER_DELETE));
@@ -72,7 +69,7 @@ fn check_user(request: &Request<'_>, name: Option<&str>, cluster: &Cluster) -> R
     let own = open.is_some_and(|(one, (user, gids))| cluster.is_reservation_user(one, user, gids));
     match own || request.identity.is_operator(cluster.settings()) {
         true => Ok(()),
-        false => Err(Errno::UserIdMissing.into()),
+        false => Err(Errno::ESLURM_USER_ID_MISSING.into()),
     }
 }
 
@@ -93,6 +90,6 @@ fn given_duration(change: &UpdateReservation) -> Option<Span> {
     }
 }
 
-fn refuse_if(condition: bool, errno: Errno, text: &str) -> Result<(), Refused> {
-    if condition { Err(Refused::because(errno.number(), text)) } else { Ok(()) }
+fn refuse_if(condition: bool, errno: Errno, text: &str) -> Result<(), Refusal> {
+    if condition { Err(Refusal::new(errno, text)) } else { Ok(()) }
 }

@@ -1,39 +1,39 @@
 //! A reservation's `PartitionName`, `Nodes` and `NodeCnt`.
 
-use flurm_model::{Cluster, Errno, NodeName, Reservation, reservation_flags as flags};
+use flurm_model::{Cluster, Errno, NodeName, Refusal, Reservation, reservation_flags as flags};
 use flurm_wire::records::UpdateReservation;
 
 use super::{flag_rules, refuse_if};
-use crate::refused::Refused;
 
 /// Sets the partition. `PART_NODES` requires one, and `Nodes=ALL`.
 pub(super) fn put_partition(
     change: &UpdateReservation,
     cluster: &Cluster,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     if let Some(name) = change.partition.as_deref() {
-        let partition = cluster.partition(name).ok_or(Errno::InvalidPartitionName)?;
+        let partition = cluster.partition(name).ok_or(Errno::ESLURM_INVALID_PARTITION_NAME)?;
         wanted.partition = Some(partition.conf.name.clone());
     }
     if !flag_rules::requests(change, flags::PART_NODES) {
         return Ok(());
     }
     let text = "PART_NODES requires PartitionName";
-    refuse_if(wanted.partition.is_none(), Errno::InvalidPartitionName, text)?;
+    refuse_if(wanted.partition.is_none(), Errno::ESLURM_INVALID_PARTITION_NAME, text)?;
     let all = change.node_list.as_deref().is_some_and(|list| list.eq_ignore_ascii_case("ALL"));
-    refuse_if(!all, Errno::InvalidNodeName, "PART_NODES requires Nodes=ALL")
+    refuse_if(!all, Errno::ESLURM_INVALID_NODE_NAME, "PART_NODES requires Nodes=ALL")
 }
 
 /// Names the partition from which nodes or cores are selected (`_validate_and_set_partition`).
 pub(super) fn default_partition(
     cluster: &Cluster,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     if wanted.partition.is_none() {
         let first = wanted.partitions_allowed.first().and_then(|name| cluster.partition(name));
         let partition = first.or_else(|| cluster.partition_default());
-        wanted.partition = Some(partition.ok_or(Errno::DefaultPartitionNotSet)?.conf.name.clone());
+        wanted.partition =
+            Some(partition.ok_or(Errno::ESLURM_DEFAULT_PARTITION_NOT_SET)?.conf.name.clone());
     }
     Ok(())
 }
@@ -43,7 +43,7 @@ pub(super) fn put_count(
     count: u32,
     cluster: &Cluster,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     wanted.flags &= !(flags::ALL_NODES | flags::PART_NODES);
     wanted.nodes_wanted = count;
     if count as usize > wanted.nodes.len() {
@@ -58,7 +58,7 @@ pub(super) fn put_list(
     text: &str,
     cluster: &Cluster,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     wanted.flags |= flags::SPEC_NODES;
     wanted.nodes_wanted = 0;
     let of_partition = wanted.partition.as_ref().filter(|_| wanted.has(flags::PART_NODES));

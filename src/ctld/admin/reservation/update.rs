@@ -1,14 +1,12 @@
 //! `scontrol update reservation` (`update_resv`).
 
 use flurm_base::{Span, Time};
-use flurm_model::{Cluster, Errno, JobBase, Reservation, reservation_flags as flags};
-use flurm_wire::Errno as WireErrno;
+use flurm_model::{Cluster, Errno, JobBase, Refusal, Reservation, reservation_flags as flags};
 use flurm_wire::records::UpdateReservation;
 
 use super::amounts::Amounts;
 use super::flag_rules::{self, LONGER, REPLACING, SHORTER, requests};
 use super::{given_duration, given_time, lists, nodes, refuse_if};
-use crate::refused::Refused;
 use crate::request::Rpc;
 
 /// New start and end times may be this far in the past, as in Slurm.
@@ -18,26 +16,30 @@ const LATE_MAX: Span = Span::secs(60);
 pub(super) fn reservation(
     rpc: Rpc<'_>,
     change: &UpdateReservation,
-) -> Result<Reservation, Refused> {
+) -> Result<Reservation, Refusal> {
     let Rpc { request, cluster, now, .. } = rpc;
     let amounts = Amounts::of(change, cluster)?;
     let before = change.name.as_deref().and_then(|name| cluster.reservation(name));
-    let before = before.ok_or(Errno::ReservationInvalid)?;
+    let before = before.ok_or(Errno::ESLURM_RESERVATION_INVALID)?;
     let changes_nodes = amounts.nodes.is_some() || change.node_list.is_some();
     if before.is_partial() && changes_nodes || !amounts.cores.is_empty() {
         let text = "Updating core/node TRES not supported for core-based reservations";
-        return Err(Refused::because(WireErrno::ESLURM_CORE_RESERVATION_UPDATE.0, text));
+        return Err(Refusal::new(Errno::ESLURM_CORE_RESERVATION_UPDATE, text));
     }
     let mut wanted = before.clone();
     put_flags(change, &mut wanted)?;
     let text = "Reservation partition cannot be removed";
-    refuse_if(change.partition.as_deref() == Some(""), Errno::InvalidPartitionName, text)?;
+    refuse_if(change.partition.as_deref() == Some(""), Errno::ESLURM_INVALID_PARTITION_NAME, text)?;
     nodes::put_partition(change, cluster, &mut wanted)?;
     let has_no_nodes = amounts.nodes.map_or(wanted.nodes.is_empty(), |count| count == 0);
-    refuse_if(has_no_nodes && change.licenses.as_deref() == Some(""), Errno::InvalidLicenses, "")?;
+    refuse_if(
+        has_no_nodes && change.licenses.as_deref() == Some(""),
+        Errno::ESLURM_INVALID_LICENSES,
+        "",
+    )?;
     amounts.put_licenses(change, false, cluster, &mut wanted)?;
     if let Some(text) = change.features.as_deref() {
-        refuse_if(!text.is_empty(), Errno::NotSupported, "Features can only be removed")?;
+        refuse_if(!text.is_empty(), Errno::ESLURM_NOT_SUPPORTED, "Features can only be removed")?;
         wanted.features = None;
     }
     lists::put(change, false, request, cluster, &mut wanted)?;
@@ -49,7 +51,7 @@ pub(super) fn reservation(
     Ok(wanted)
 }
 
-fn put_flags(change: &UpdateReservation, wanted: &mut Reservation) -> Result<(), Refused> {
+fn put_flags(change: &UpdateReservation, wanted: &mut Reservation) -> Result<(), Refusal> {
     /// The flags that an update cannot set.
     const KEPT: u64 = flags::FORCE_START | flags::SPEC_NODES | flags::ALL_NODES | flags::TIME_FLOAT;
     let kept = wanted.flags & KEPT;
@@ -59,32 +61,32 @@ fn put_flags(change: &UpdateReservation, wanted: &mut Reservation) -> Result<(),
     let is_fixed = wanted.has(flags::SPEC_NODES) || wanted.is_partial();
     let text = "Reservation can't be updated with REPLACE or REPLACE_DOWN flags; they should be \
                 updated on a NodeCnt reservation";
-    refuse_if(requests(change, REPLACING) && is_fixed, Errno::NotSupported, text)?;
+    refuse_if(requests(change, REPLACING) && is_fixed, Errno::ESLURM_NOT_SUPPORTED, text)?;
     flag_rules::check_static(wanted)?;
     let text = "TIME_FLOAT can only be set when a reservation is created";
-    refuse_if(requests(change, flags::TIME_FLOAT), Errno::InvalidTimeValue, text)?;
+    refuse_if(requests(change, flags::TIME_FLOAT), Errno::ESLURM_INVALID_TIME_VALUE, text)?;
     let is_single = !wanted.has(flags::COMES_AGAIN);
-    refuse_if(wanted.has(flags::SKIP) && is_single, Errno::ReservationNoSkip, "")
+    refuse_if(wanted.has(flags::SKIP) && is_single, Errno::ESLURM_RESERVATION_NO_SKIP, "")
 }
 
 fn put_times(
     change: &UpdateReservation,
     now: Time,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let length = wanted.end.since(wanted.start);
     if let Some(start) = given_time(change.start_time) {
         if wanted.start <= now || wanted.floats.is_some() {
-            return Err(Refused::plain(WireErrno::ESLURM_RSV_ALREADY_STARTED.0));
+            return Err(Refusal::from(Errno::ESLURM_RSV_ALREADY_STARTED));
         }
-        refuse_if(start + LATE_MAX < now, Errno::InvalidTimeValue, "")?;
+        refuse_if(start + LATE_MAX < now, Errno::ESLURM_INVALID_TIME_VALUE, "")?;
         wanted.start = start;
         if !wanted.has_fixed_end {
             wanted.end = start + length;
         }
     }
     if let Some(end) = given_time(change.end_time) {
-        refuse_if(end + LATE_MAX < now, Errno::InvalidTimeValue, "")?;
+        refuse_if(end + LATE_MAX < now, Errno::ESLURM_INVALID_TIME_VALUE, "")?;
         wanted.end = end;
         wanted.floats = wanted.floats.map(|(ahead, _)| (ahead, None));
         wanted.has_fixed_end = true;
@@ -100,7 +102,7 @@ fn put_times(
         wanted.floats = wanted.floats.map(|(ahead, _)| (ahead, Some(lasts).filter(|it| it.0 > 0)));
         wanted.has_fixed_end = false;
     }
-    refuse_if(wanted.start >= wanted.end, Errno::InvalidTimeValue, "")
+    refuse_if(wanted.start >= wanted.end, Errno::ESLURM_INVALID_TIME_VALUE, "")
 }
 
 fn put_resources(
@@ -108,7 +110,7 @@ fn put_resources(
     amounts: Amounts,
     cluster: &Cluster,
     wanted: &mut Reservation,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let mut count = amounts.nodes;
     match change.node_list.as_deref() {
         None => {}
@@ -120,7 +122,7 @@ fn put_resources(
         Some(text) => {
             let why = "Reservation can't be updated with Nodes option; it is incompatible with \
                        REPLACE[_DOWN]";
-            refuse_if(wanted.has(REPLACING), Errno::NotSupported, why)?;
+            refuse_if(wanted.has(REPLACING), Errno::ESLURM_NOT_SUPPORTED, why)?;
             nodes::put_list(text, cluster, wanted)?;
         }
     }
@@ -128,7 +130,7 @@ fn put_resources(
         nodes::put_count(count, cluster, wanted)?;
     }
     let is_empty = count.map_or(wanted.nodes.is_empty(), |count| count == 0);
-    refuse_if(is_empty && !wanted.has(flags::ANY_NODES), Errno::ReservationInvalid, "")?;
+    refuse_if(is_empty && !wanted.has(flags::ANY_NODES), Errno::ESLURM_RESERVATION_INVALID, "")?;
     if !amounts.gres.is_empty() {
         (wanted.gres_wanted, wanted.parts) = (amounts.gres, Vec::new());
         wanted.flags |= flags::GRES_REQ;
@@ -144,9 +146,9 @@ fn check_jobs(
     before: &Reservation,
     wanted: &Reservation,
     cluster: &Cluster,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let is_used = cluster.is_reservation_used(&wanted.name);
-    refuse_if(is_used && wanted.has(flags::SKIP), Errno::ReservationBusy, "")?;
+    refuse_if(is_used && wanted.has(flags::SKIP), Errno::ESLURM_RESERVATION_BUSY, "")?;
     let [old, new] = [before, wanted].map(|one| (&one.users, &one.groups, &one.accounts));
     if !is_used || old == new {
         return Ok(());
@@ -159,7 +161,7 @@ fn check_jobs(
         None => Ok(()),
         Some(job) => {
             let text = format!("Reservation update rejected because of JobId={}", job.id);
-            Err(Refused::because(Errno::ReservationBusy.number(), text))
+            Err(Refusal::new(Errno::ESLURM_RESERVATION_BUSY, text))
         }
     }
 }

@@ -6,8 +6,8 @@ use flurm_base::hostlist::Hostlist;
 use flurm_model::shape::layout::Distribution;
 use flurm_model::shape::step::StepOptions;
 use flurm_model::{
-    AskedTres, Cluster, EnforcePartLimits, Errno, Job, Limit, Node, NodeName, Operation, StepSpec,
-    step_flags,
+    AskedTres, Cluster, EnforcePartLimits, Errno, Job, Limit, Node, NodeName, Operation, Refusal,
+    StepSpec, step_flags,
 };
 use flurm_wire::records::StepCreate;
 use flurm_wire::{INFINITE, NO_VAL, NO_VAL16, Release};
@@ -16,7 +16,6 @@ use crate::access::job::job_to_run_in;
 use crate::action::Action;
 use crate::job::async_steps;
 use crate::job::submit::{limit, memory, number, text};
-use crate::refused::Refused;
 use crate::request::{ReplyKind, Rpc};
 
 /// Node count that means all of the job's nodes.
@@ -25,13 +24,13 @@ const ALL_NODES: u32 = INFINITE;
 /// the nodes.
 const FLAGS_KNOWN: u32 = (step_flags::ASYNC << 1) - 1;
 
-pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Action, Refused> {
+pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Action, Refusal> {
     let Rpc { request, cluster, now: at, .. } = rpc;
     let (key, release) = (request.key, request.release);
     let job = job_to_run_in(request.identity, cluster, msg.step_id.job_id)?;
     if msg.flags & !FLAGS_KNOWN != 0 {
         let text = "an option of this step is not supported by this controller";
-        return Err(Refused::because(Errno::NotSupported.number(), text));
+        return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
     }
     let is_async = msg.flags & step_flags::ASYNC != 0;
     let launch = is_async.then(|| async_steps::step_launch(cluster, job, msg)).transpose()?;
@@ -40,7 +39,7 @@ pub(crate) fn create(rpc: Rpc<'_>, msg: &StepCreate) -> Result<Action, Refused> 
     cluster.check_task_licenses(msg.tres_per_task.as_deref())?;
     crate::job::tres_bind::check(msg.tres_bind.as_deref(), release)?;
     if msg.num_tasks == 0 {
-        return Err(Errno::BadTaskCount.into());
+        return Err(Errno::ESLURM_BAD_TASK_COUNT.into());
     }
     let mut spec = spec(msg, release)?;
     spec.nodes_excluded.extend(without_feature(cluster, job, text(&msg.features))?);
@@ -57,14 +56,14 @@ fn resolve(
     job: &Job,
     mut spec: StepSpec,
     options: StepOptions,
-) -> Result<(StepSpec, StepOptions), Refused> {
+) -> Result<(StepSpec, StepOptions), Refusal> {
     let resolved = |mut spec: StepSpec| {
         older_srun::apply_gres_none(&mut spec);
         let mut options = options.clone();
         cluster.resolve_step(job, &mut spec, &mut options).map(|()| (spec, options))
     };
     if spec.client_release >= Release::V23_11.version() {
-        return Ok(resolved(spec)?);
+        return resolved(spec);
     }
     if let Some(Ok((spec, options))) =
         older_srun::with_implied_cpus(cluster, job, &spec).map(resolved)
@@ -84,13 +83,13 @@ fn without_feature(
     cluster: &Cluster,
     job: &Job,
     constraint: Option<String>,
-) -> Result<Vec<NodeName>, Refused> {
+) -> Result<Vec<NodeName>, Refusal> {
     let Some(feature) = constraint.filter(|it| Some(it) != job.spec.features.as_ref()) else {
         return Ok(Vec::new());
     };
     let has_it = |node: &Node| node.features_active().contains(&feature);
     if !cluster.nodes().any(has_it) {
-        return Err(Errno::InvalidFeature.into());
+        return Err(Errno::ESLURM_INVALID_FEATURE.into());
     }
     let names = job.allocation.iter().flat_map(|all| &all.shares).map(|share| &share.node);
     Ok(names.filter(|name| !cluster.node(name).is_some_and(has_it)).cloned().collect())
@@ -102,17 +101,18 @@ fn check_time_limit(cluster: &Cluster, job: &Job, spec: &StepSpec) -> Result<(),
     let most = cluster.partition(&job.partition).map(|partition| partition.conf.time_max);
     match (spec.time_limit, most) {
         (Some(Limit::Max(wanted)), Some(Limit::Max(most))) if is_enforced && wanted > most => {
-            Err(Errno::InvalidTimeLimit)
+            Err(Errno::ESLURM_INVALID_TIME_LIMIT)
         }
         _ => Ok(()),
     }
 }
 
-fn names(list: &Option<String>) -> Result<Vec<NodeName>, Refused> {
+fn names(list: &Option<String>) -> Result<Vec<NodeName>, Refusal> {
     let Some(list) = list.as_deref().filter(|list| !list.is_empty()) else {
         return Ok(Vec::new());
     };
-    let hosts = Hostlist::parse(list).map_err(|_| Refused::from(Errno::InvalidNodeName))?;
+    let hosts =
+        Hostlist::parse(list).map_err(|_| Refusal::from(Errno::ESLURM_INVALID_NODE_NAME))?;
     Ok(hosts.iter().map(|host| NodeName::from(host.to_string())).collect())
 }
 
@@ -132,7 +132,7 @@ fn options(msg: &StepCreate, cluster: &Cluster, job: &Job, release: u16) -> Step
     }
 }
 
-fn spec(msg: &StepCreate, release: u16) -> Result<StepSpec, Refused> {
+fn spec(msg: &StepCreate, release: u16) -> Result<StepSpec, Refusal> {
     let nodes = names(&msg.node_list)?;
     let arbitrary = Distribution::from_bits(msg.task_dist).is_arbitrary();
     Ok(StepSpec {

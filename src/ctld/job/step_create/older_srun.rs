@@ -59,7 +59,9 @@ pub(super) fn with_implied_cpus(cluster: &Cluster, job: &Job, spec: &StepSpec) -
     let is_known =
         Some(each) == submitted || matches!(job.spec.size.memory, Some(Memory::PerCpu(_)));
     let each = submitted.filter(|_| !is_known).unwrap_or(each);
-    let applies = match spec.submit_line.is_some() && spec.submit_line == job.spec.submit_line {
+    let applies = match spec.submit_line.is_some()
+        && spec.submit_line.as_deref() == job.spec.submit_line.as_deref()
+    {
         // The srun that allocated the job does not learn that a memory limit has raised its count.
         true => !own.is_empty() && is_known,
         false => own.is_empty() && inherits(cluster, job, spec, each),

@@ -369,10 +369,10 @@ fn execute(cluster: &Cluster, at: Time, order: Order) -> Option<Command> {
             Operation::EpilogComplete { job, attempt, node, rc: 0 }.at(at)
         }
         Order::Signal { job, attempt, sequence, .. } => {
-            Operation::SignalDelivered { job, attempt, sequence }.at(Time(0))
+            Operation::SignalDelivered { job, attempt, sequence }.at(Time::EPOCH)
         }
         Order::SignalStep { job, attempt, step, sequence, .. } => {
-            Operation::StepSignalDelivered { job, attempt, step, sequence }.at(Time(0))
+            Operation::StepSignalDelivered { job, attempt, step, sequence }.at(Time::EPOCH)
         }
         Order::Suspend { job, attempt, node, sequence, .. } => {
             Operation::SuspendConfirmed { job, attempt, node, sequence }.at(at)

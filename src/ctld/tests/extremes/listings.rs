@@ -66,7 +66,7 @@ impl Lister {
             (Ok(uncached), Ok(cached)) => [uncached, cached],
             (Err(one), Err(other)) => {
                 return assert_eq!(
-                    (one.message(), &other.message()),
+                    (Message::from(one.clone()), &other.clone().into()),
                     (expected.clone(), &expected)
                 );
             }
@@ -83,7 +83,7 @@ impl Lister {
             let poll = Poll::of(&Request { message, ..request.clone() }).expect("a last_update");
             let mut sent = Freshness::default();
             // The first second of a digest is not trusted.
-            assert!(!sent.is_current(poll, &both[0], Time(now.0 - 1_000_000)));
+            assert!(!sent.is_current(poll, &both[0], Time::from_micros(now.micros() - 1_000_000)));
             assert_eq!(both.map(|built| sent.is_current(poll, &built, now)), [false, true]);
         }
     }

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use flurm_base::ArcMap;
+
 use super::Edit;
 use crate::Refusal;
 use crate::catalog::Catalog;
 use crate::catalog::entities::{Account, Association, Lifetime, Qos, User};
-use crate::catalog::map::Map;
 use crate::catalog::tree::Tree;
 use crate::history::references::may_have_jobs;
 
@@ -54,10 +55,10 @@ impl Lifetimes {
     /// Returns the entities that are new or can be erased, with their next lifetime.
     fn changes<K: Ord + Clone, V: Erasable>(
         &mut self,
-        after: &Map<K, V>,
-        before: &Map<K, V>,
+        after: &ArcMap<K, V>,
+        before: &ArcMap<K, V>,
     ) -> Vec<(K, V)> {
-        let written = after.written_since(before).into_iter();
+        let written = after.written_since(before);
         let changes = written.filter_map(|(key, old, new)| {
             let lifetime = match (old.filter(|it| !it.lifetime().erased), new?.is_deleted()) {
                 (None, false) => Lifetime { created: self.now, erased: false },
@@ -82,7 +83,11 @@ impl Lifetimes {
         Some(Lifetime { created: 0, erased: true })
     }
 
-    fn update<K: Ord + Clone, V: Erasable>(&mut self, after: &mut Map<K, V>, before: &Map<K, V>) {
+    fn update<K: Ord + Clone, V: Erasable>(
+        &mut self,
+        after: &mut ArcMap<K, V>,
+        before: &ArcMap<K, V>,
+    ) {
         for (key, entity) in self.changes(after, before) {
             after.insert(key, entity);
         }
@@ -90,8 +95,11 @@ impl Lifetimes {
 }
 
 /// Returns the keys of the entities that were removed between two versions of a map.
-fn removed<K: Ord + Clone, V: Erasable>(after: &Map<K, V>, before: &Map<K, V>) -> BTreeSet<K> {
-    let written = after.written_since(before).into_iter();
+fn removed<K: Ord + Clone, V: Erasable>(
+    after: &ArcMap<K, V>,
+    before: &ArcMap<K, V>,
+) -> BTreeSet<K> {
+    let written = after.written_since(before);
     let removed = written.filter(|(_, old, new)| {
         old.is_some_and(|it| !it.is_deleted()) && new.is_some_and(V::is_deleted)
     });

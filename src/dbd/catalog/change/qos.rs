@@ -7,10 +7,10 @@ use flurm_wire::{Errno, INFINITE, NO_VAL, NO_VAL16, names};
 
 use super::{Edit, Outcome, Reply, no_change, require, selection, set_text, valid_name};
 use crate::Refusal;
-use crate::catalog::Catalog;
 use crate::catalog::entities::Qos;
 use crate::catalog::limits::{self, QosChange};
 use crate::catalog::records::MILLION;
+use crate::catalog::{Catalog, next_id};
 
 /// The flags that are stored; higher bits are a controller's own.
 const STORED_FLAGS: u32 = (1 << 11) - 1;
@@ -84,7 +84,7 @@ impl Edit<'_> {
         require(self.is_administrator)?;
         for record in records {
             let name = valid_name("QOS", record.name.as_deref())?;
-            self.meter.search(self.catalog.qos.next_id() as usize)?;
+            self.meter.search(next_id(&self.catalog.qos) as usize)?;
             let id = self.catalog.add_qos(name, "");
             let info = self.set_qos(id, record)?;
             self.record(names::DBD_ADD_QOS, name.into(), &info)?;

@@ -1,5 +1,6 @@
 //! Remote licenses and their division among clusters.
 
+use crate::catalog::next_id;
 use flurm_wire::dbd::{self as wire, ResourceCond};
 use flurm_wire::{Errno, NO_VAL, NO_VAL16, Release, names};
 
@@ -62,7 +63,7 @@ impl Edit<'_> {
                 _ => {
                     let name = valid_name("resource", record.name.as_deref())?;
                     let server = valid_name("server", record.server.as_deref())?;
-                    self.meter.search(self.catalog.resources.next_id() as usize)?;
+                    self.meter.search(next_id(&self.catalog.resources) as usize)?;
                     let (id, mut resource) = self.catalog.resource_named(name, server);
                     resource.kind = LICENSE;
                     let info = apply(&mut resource, record)?;

@@ -3,7 +3,7 @@
 use flurm_wire::dbd::{ClusterCond, FederationCond, Updated, update_kinds};
 
 use super::*;
-use crate::catalog::{FEDERATING_CONTROLLER, changes_federations};
+use crate::catalog::changes_federations;
 use crate::write::{Operation, Write};
 
 const FLAGS_NOT_SET: u32 = 1 << 28;
@@ -55,13 +55,19 @@ impl Site {
     fn with_clusters() -> Self {
         let mut site = Self::new();
         for name in ["a", "b", "c"] {
-            site.register(name, name, FEDERATING_CONTROLLER).unwrap();
+            site.register(name, name, true).unwrap();
         }
         site
     }
 
-    fn register(&mut self, cluster: &str, host: &str, flags: u32) -> Result<(), Refusal> {
-        let operation = Operation::Register { host: host.into(), port: 6817, flags, cluster_id: 0 };
+    fn register(&mut self, cluster: &str, host: &str, can_federate: bool) -> Result<(), Refusal> {
+        let operation = Operation::Register {
+            host: host.into(),
+            port: 6817,
+            flags: 0,
+            cluster_id: 0,
+            can_federate,
+        };
         let write = Write::of_daemon(cluster, Time::from_secs(1000), operation);
         self.write(|catalog, cx, store| write.apply(cx.settings, catalog, store)).unwrap().map(drop)
     }
@@ -145,7 +151,7 @@ fn removing_a_federation_or_a_cluster_ends_the_membership() {
     let mut site = Site::with_clusters();
     site.ok(&add("fed", "a,b"));
     site.ok(&M::DbdRemoveClusters(Box::new(cluster_cond("a"))));
-    site.register("a", "a", 0).unwrap();
+    site.register("a", "a", false).unwrap();
     assert_eq!(site.members("fed"), "b:2:1");
     let remove = M::DbdRemoveFederations(Box::new(named("fed")));
     site.ok(&remove);
@@ -231,10 +237,10 @@ fn slurmctld_neither_joins_a_federation_nor_registers_for_a_member() {
     assert_eq!(site.send(&add("fed", "a,alpha")), Errno::ESLURM_NOT_SUPPORTED);
     site.ok(&add("fed", "a"));
     assert_eq!(site.send(&set(CLUSTER, member_of("fed"))), Errno::ESLURM_NOT_SUPPORTED);
-    let refusal = site.register("a", "other", 0).unwrap_err().to_string();
+    let refusal = site.register("a", "other", false).unwrap_err().to_string();
     assert!(refusal.contains("its controller is slurmctld"), "{refusal}");
     assert_eq!(site.clusters(cluster_cond("a"))[0].control_host.as_deref(), Some("a"));
-    site.register(CLUSTER, "c1", FEDERATING_CONTROLLER).unwrap();
+    site.register(CLUSTER, "c1", true).unwrap();
     site.ok(&set(CLUSTER, member_of("fed")));
 }
 
@@ -251,7 +257,7 @@ fn present_and_former_members_get_updates() {
     for (request, clusters) in changes {
         assert_eq!(site.updated_by(|site| site.ok(&request)), clusters);
     }
-    let moves = |site: &mut Site| site.register("c", "c2", FEDERATING_CONTROLLER).unwrap();
+    let moves = |site: &mut Site| site.register("c", "c2", true).unwrap();
     assert_eq!([site.updated_by(moves), site.updated_by(moves)], ["a c", ""]);
 
     let before = site.catalog.clone();

@@ -118,7 +118,7 @@ impl Site {
             now: Time::from_secs(1000),
         };
         let request = wire::RegisterController { port: 6817, dimensions: 1, ..Default::default() };
-        site.write(|catalog, cx, _| catalog.register(cx, "c1", &request));
+        site.write(|catalog, cx, _| catalog.register(cx, "c1", &request, false));
         site
     }
 

@@ -98,7 +98,7 @@ fn furnished() -> Site {
     };
     site.speak(Release::V22_05);
     site.write(|catalog, cx, _| {
-        catalog.register(cx, "c1", &request);
+        catalog.register(cx, "c1", &request, false);
         catalog.wckey_id(cx, CLUSTER, "ann", "grant");
         catalog.header.mirrors_file = true;
     });
@@ -149,5 +149,5 @@ fn large_site_loads_in_pages_and_a_small_change_copies_little() {
     site.ok(&modify("chem", "u3000", max_jobs(1)));
     let [old, new] =
         [&before, &site.catalog].map(|it| it.trees.get(CLUSTER).unwrap().associations());
-    assert_eq!(new.written_since(old).len(), 1);
+    assert_eq!(new.written_since(old).count(), 1);
 }

@@ -43,7 +43,9 @@ impl Store {
         let settings = Settings { track_wckey: true, ..Settings::default() };
         let caller = Caller::daemon(CLUSTER);
         let mut store = Self { tx, catalog, settings, caller, now: T0, owners: Vec::new() };
-        store.with(|cx, catalog, _| catalog.register(cx, "host", &RegisterController::default()));
+        store.with(|cx, catalog, _| {
+            catalog.register(cx, "host", &RegisterController::default(), false)
+        });
         let association = |account: &str, user: Option<&str>| Association {
             acct: Some(account.into()),
             cluster: Some(CLUSTER.into()),

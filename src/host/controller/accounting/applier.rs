@@ -93,8 +93,11 @@ pub(super) fn tables(
     cluster: &str,
     with_deleted: bool,
 ) -> Result<Tables, StoreError> {
-    let cx =
-        Context { caller: &Caller::daemon(cluster), settings: &Settings::default(), now: Time(0) };
+    let cx = Context {
+        caller: &Caller::daemon(cluster),
+        settings: &Settings::default(),
+        now: Time::EPOCH,
+    };
     let mut tables = Tables::default();
     for query in Tables::queries(cluster, with_deleted) {
         let reply =
@@ -118,8 +121,13 @@ fn writes(
         Record::Write(bytes) => vec![unpack(bytes)?],
         Record::Import(at, file) => vec![own(*at, Operation::Import(file.clone()))],
         Record::Registered { at, tres } => {
-            let register =
-                Operation::Register { host: String::new(), port: 0, flags: 0, cluster_id: 0 };
+            let register = Operation::Register {
+                host: String::new(),
+                port: 0,
+                flags: 0,
+                cluster_id: 0,
+                can_federate: false,
+            };
             let add = tres_to_add(tres, target.ids).map(|add| Operation::Commit(newest(vec![add])));
             [register].into_iter().chain(add).map(|operation| own(*at, operation)).collect()
         }
@@ -135,7 +143,7 @@ type KnownIds = Option<(u64, Arc<Ids>)>;
 /// The inputs of one transaction.
 struct Transaction {
     cluster: String,
-    flags: u32,
+    flags: (u32, bool),
     settings: Settings,
     now: Time,
     batch: Batch,
@@ -162,8 +170,8 @@ impl Transaction {
             known = Some((catalog.version(), Arc::new(ids)));
         }
         let ids = known.as_ref().map_or_else(Arc::default, |(_, ids)| ids.clone());
-        let target =
-            Target { cluster: &self.cluster, ids: &ids, flags: self.flags, takes_indexes: true };
+        let (cluster, (flags, has_usage)) = (&self.cluster, self.flags);
+        let target = Target { cluster, ids: &ids, flags, has_usage, takes_indexes: true };
         for (number, record, killer) in &self.entries {
             let writes = writes(record, *killer, &target, self.now)?;
             self.batch.writes.extend(writes.into_iter().map(|write| (*number, write)));

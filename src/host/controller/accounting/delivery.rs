@@ -61,8 +61,8 @@ impl Delivery {
         };
         let Some(&(through, ..)) = entries.last() else { return Ok(false) };
         let takes_indexes = is_flurmdbd || client.release >= Release::V24_11;
-        let target =
-            Target { cluster: &cluster, ids, flags: target_flags(controller), takes_indexes };
+        let (flags, has_usage) = target_flags(controller);
+        let target = Target { cluster: &cluster, ids, flags, has_usage, takes_indexes };
         let mut act = OutboxAct::Trim { queue: Queue::Accounting, epoch: window.epoch, through };
         if !is_flurmdbd {
             self.send_to_slurmdbd(client, &entries, &target).await?;

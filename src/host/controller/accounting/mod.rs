@@ -31,7 +31,7 @@ use std::sync::{Arc, MutexGuard};
 
 use flurm_base::Span;
 use flurm_base::sync::Mutex;
-use flurm_ctld::accounting::{Tables, Target};
+use flurm_ctld::accounting::Tables;
 use flurm_dbd::replication::{Cursor, Window};
 use flurm_dbd::write::Outcome;
 use flurm_model::{Cluster, Operation, OutboxAct, Queue, Reply, Storage};
@@ -175,10 +175,10 @@ fn cluster_name<E: Env>(controller: &Controller<E>) -> String {
     controller.locked().cluster().settings().cluster_name.to_lowercase()
 }
 
-/// The value of [`Target::flags`].
-fn target_flags<E: Env>(controller: &Controller<E>) -> u32 {
-    let usage = if gathers(&controller.setup().conf()) { 0 } else { Target::NO_USAGE };
-    controller.locked().cluster().settings().recording.flags | usage
+/// `AccountingStoreFlags`, and whether usage is gathered.
+fn target_flags<E: Env>(controller: &Controller<E>) -> (u32, bool) {
+    let has_usage = gathers(&controller.setup().conf());
+    (controller.locked().cluster().settings().recording.flags, has_usage)
 }
 
 fn window(cluster: &Cluster) -> Window {

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use flurm_ctld::Refused;
 use flurm_ctld::accounting::policy::usage_resets;
-use flurm_model::{Operation, Reply, Storage};
+use flurm_model::{Operation, Refusal, Reply, Storage};
 use flurm_rt::{AsyncRuntime, Clock, Env, Net, WatchReceiver};
 use flurm_wire::dbd::Update;
 use flurm_wire::messages::ReturnCode;
@@ -35,7 +34,7 @@ pub(crate) async fn apply<E: Env>(attempt: &Attempt<'_, E>, updates: &[Update]) 
     let resets = usage_resets(controller.locked().cluster(), &tables, updates);
     if let Some(resets) = resets {
         let (at, act) = (controller.env().clock().wall(), Box::new(resets));
-        let failed = |text| Refused::because(Errno::SLURM_ERROR.0, text).message();
+        let failed = |text| Refusal::new(Errno::SLURM_ERROR, text).into();
         match attempt
             .open(&Plan::AccountingUpdate, Some(&Operation::OfAssociations { act }.at(at)))
             .await

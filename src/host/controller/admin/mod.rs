@@ -40,7 +40,7 @@ pub(crate) async fn serve<E: Env>(
     let reply = match request {
         Err(error) => Err(error.to_string()),
         Ok(Request::Daemon) => json(status::daemon(controller).await),
-        Ok(Request::Clock) => json(controller.env().clock().wall().0),
+        Ok(Request::Clock) => json(controller.env().clock().wall().micros()),
         Ok(Request::Status) => json(status::own(controller, uid).await),
         Ok(Request::Files) => json(files::report(controller).await),
         Ok(Request::Daemons) => admin::json_of(status::daemons(controller, uid)),

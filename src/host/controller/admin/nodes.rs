@@ -144,7 +144,7 @@ async fn commit<E: Env>(
         let Reply::Refused(refusal) = reply else { continue };
         // A fence ends the jobs that kept a removed node.
         if controller.locked().cluster().node(name).is_some() {
-            let code = || Errno(refusal.errno.number()).to_string();
+            let code = || Errno(refusal.errno.0).to_string();
             let text = Some(refusal.text.clone()).filter(|text| !text.is_empty());
             failures.insert((*name).clone(), text.unwrap_or_else(code));
         }

@@ -4,14 +4,13 @@ mod monitoring;
 mod slurm_metrics;
 
 use flurm_rt::Env;
-use flurm_wire::AuthBlock;
+use flurm_wire::{AuthBlock, Errno};
 use http::{StatusCode, header};
 
 use crate::auth::{Unverified, Verified};
 use crate::controller::dashboard;
 use crate::controller::state::Controller;
 use crate::http::{Request, Response};
-use crate::net::rpc::TRY_AGAIN;
 
 /// Answers a request.
 pub(crate) async fn route<E: Env>(controller: &Controller<E>, request: Request) -> Response {
@@ -41,7 +40,7 @@ pub(crate) async fn caller<E: Env>(
 
 /// The response to a token that could not be verified.
 pub(crate) fn refusal(failure: Unverified) -> Response {
-    match failure.errno == TRY_AGAIN {
+    match failure.errno == Errno::EAGAIN {
         true => Response::text(StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", failure.text)),
         false => unauthorized(&format!("invalid token: {}", failure.text)),
     }

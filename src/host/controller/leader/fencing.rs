@@ -113,7 +113,8 @@ async fn fence<E: Env>(
     let (node, since) = outage;
     let setup = controller.setup();
     let site = SiteProgram {
-        container: controller.container_name(format_args!("Fence_{node}_{}_{term}", since.0)),
+        container: controller
+            .container_name(format_args!("Fence_{node}_{}_{term}", since.micros())),
         command,
         arguments: vec![node.to_string()],
         environment: vec![

@@ -43,7 +43,7 @@ pub(super) async fn run_program<E: Env>(
 ) {
     envelope.environment.push(group_variable(controller, gid).await);
     let program = SiteProgram {
-        container: controller.container_name(format_args!("mail_{job}_{}", written.0)),
+        container: controller.container_name(format_args!("mail_{job}_{}", written.micros())),
         command: controller.setup().conf().paths.mail_prog.clone(),
         arguments: vec!["-s".into(), envelope.subject, envelope.to],
         environment: envelope.environment,

@@ -108,7 +108,7 @@ async fn run_program<E: Env>(
     tracing::debug!(target: POWER, "running {key} for {} nodes", nodes.len());
     let longest = longest_timeout(conf);
     let site = SiteProgram {
-        container: controller.container_name(format_args!("{program:?}_{}", since.0)),
+        container: controller.container_name(format_args!("{program:?}_{}", since.micros())),
         command: conf.text(key).to_owned(),
         arguments: vec![hostlist::compress(nodes.iter().map(NodeName::as_str))],
         environment,
@@ -190,7 +190,7 @@ async fn resume_file<E: Env>(
     let jobs: Vec<_> = jobs.into_iter().map(job).collect();
     let text = serde_json::json!({ "all_nodes_resume": all, "jobs": jobs }).to_string();
     let path = controller.data_dir();
-    let path = path.join(format!("resume_{}.json", since.0));
+    let path = path.join(format!("resume_{}.json", since.micros()));
     match controller.env().fs().replace(&path, text.as_bytes(), 0o600).await {
         Ok(()) => Some(path),
         Err(error) => {

@@ -18,7 +18,7 @@ use crate::controller::orders::{NodeOrder, OrderError, call_node, commit};
 use crate::controller::rpc::allocations::{self, SIGKILL};
 use crate::controller::state::Controller;
 use crate::log_target::AGENT;
-use crate::net::rpc::{TRY_AGAIN, return_code};
+use crate::net::rpc::return_code;
 use crate::net::signal_tag;
 
 /// One signal to a job, or to its `step`.
@@ -186,7 +186,7 @@ async fn send<E: Env>(
     let has_ended = controller.locked().cluster().job(job).is_some_and(|job| job.end.is_some());
     match (return_code(&reply)?, step) {
         (Errno::SLURM_SUCCESS, _) => Ok(()),
-        (TRY_AGAIN, _) => Err(OrderError::NotReady),
+        (Errno::EAGAIN, _) => Err(OrderError::NotReady),
         // A job's termination completes its steps, once their task epilogs have ended.
         (Errno::ESLURMD_STEP_NOTRUNNING, Some(step)) if number == SIGKILL && !has_ended => {
             flurm_base::sometimes!("a step was killed that never came to its node");

@@ -8,7 +8,7 @@ mod attempt;
 mod plan;
 
 use flurm_base::RequestKey;
-use flurm_ctld::Refused;
+use flurm_model::Refusal;
 use flurm_rt::Env;
 use flurm_wire::Message;
 
@@ -31,5 +31,5 @@ pub(crate) fn fresh_key<E: Env>(controller: &Controller<E>) -> RequestKey {
 /// [`IN_DOUBT`] as a reply. A controller that gets it from the leader retries with the same key.
 /// Slurm's clients, whose retry would have a new key, report it.
 pub(crate) fn in_doubt() -> Message {
-    Refused::because(OUTCOME_UNKNOWN.0, IN_DOUBT).message()
+    Refusal::new(OUTCOME_UNKNOWN, IN_DOUBT).into()
 }

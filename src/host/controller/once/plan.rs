@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn a_signal_to_many_jobs_takes_a_few_bytes_for_each() {
         let jobs: Vec<JobId> = (1_000_000..1_010_000).map(JobId).collect();
-        let (at, by) = (Time(1 << 50), Actor { uid: 70_000, privileged: false });
+        let (at, by) = (Time::from_micros(1 << 50), Actor { uid: 70_000, privileged: false });
         let commands =
             jobs.iter().map(|&job| Operation::Kill { job, by, signal: 10, flags: 1 }.at(at));
         let plan =

@@ -131,7 +131,7 @@ impl<E: Env> Stopped<E> {
     }
 
     async fn begin(&self) -> Result<Replacement<'_, E>, RecoveryError> {
-        let name = format!("replaced-{}", self.setup.env().clock().wall().0);
+        let name = format!("replaced-{}", self.setup.env().clock().wall().micros());
         let begun = Replacement::begin(self.setup.env(), &self.config, &name).await;
         begun.map_err(|error| self.unwritable(error))
     }

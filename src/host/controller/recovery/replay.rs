@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn an_entry_that_cannot_be_applied_is_named_and_can_be_set_aside() {
-        let finalize = Operation::OfCluster { act: ClusterAct::Finalize(18) }.at(Time(0)).encode();
+        let finalize =
+            Operation::OfCluster { act: ClusterAct::Finalize(18) }.at(Time::EPOCH).encode();
         let entry = |(index, bytes): (u64, Vec<u8>)| ArchivedEntry {
             index,
             term: 1,

@@ -55,7 +55,7 @@ impl<E: Env> Stopped<E> {
 
     pub(super) async fn move_store_aside(&self, path: &Path) -> io::Result<()> {
         let (env, name) = (self.setup.env(), path.display());
-        let (directory, stamp) = (path.parent().unwrap_or(path), env.clock().wall().0);
+        let (directory, stamp) = (path.parent().unwrap_or(path), env.clock().wall().micros());
         env.fs().create_folder(directory, 0o700).await?;
         for suffix in STORE_SUFFIXES {
             let (old, new) =

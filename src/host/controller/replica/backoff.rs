@@ -86,7 +86,7 @@ mod tests {
         let (backoff, mut tried) = (Backoff::default(), Vec::new());
         for second in 0..800 {
             let now = Span::secs(second);
-            let at = Time(1_700_000_000_000_000) + now;
+            let at = Time::from_micros(1_700_000_000_000_000) + now;
             if !backoff.is_delayed(&Operation::Purge.at(at), now) {
                 backoff.record(&Operation::Purge.at(at), now);
                 tried.push(second);

@@ -20,7 +20,7 @@ const WINDOW: usize = 32;
 
 /// The result of a command on which `apply` panicked.
 pub(super) fn discarded() -> Reply {
-    Reply::Refused(Refusal::new(Errno::Unspecified, DISCARDED))
+    Reply::Refused(Refusal::new(Errno::SLURM_ERROR, DISCARDED))
 }
 
 /// Whether `reply` is the result of a command on which `apply` panicked.

@@ -13,12 +13,12 @@ use super::supervisor::{Decision, decide};
 const LEADER: u64 = 7;
 
 fn act(act: ClusterAct) -> Command {
-    Operation::OfCluster { act }.at(Time(0))
+    Operation::OfCluster { act }.at(Time::EPOCH)
 }
 
 /// A command whose effect shows its index.
 fn change(index: u64) -> Command {
-    Operation::OfSiteFactor { act: SiteFactorAct::Script(Some(index.to_string())) }.at(Time(0))
+    Operation::OfSiteFactor { act: SiteFactorAct::Script(Some(index.to_string())) }.at(Time::EPOCH)
 }
 
 fn last_change(replica: &Replica) -> u64 {

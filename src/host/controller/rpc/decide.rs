@@ -10,10 +10,8 @@ use flurm_base::panics::{Panic, contain};
 use flurm_base::sync::Mutex;
 use flurm_base::{RequestKey, Time};
 use flurm_ctld::requests;
-use flurm_ctld::{
-    Action, CommandInputs, Identity, Refused, Request, StartEstimates, topology_names,
-};
-use flurm_model::Cluster;
+use flurm_ctld::{Action, CommandInputs, Identity, Request, StartEstimates, topology_names};
+use flurm_model::{Cluster, Refusal};
 use flurm_rt::{AsyncRuntime, Clock, Env, Mpsc, MpscReceiver, MpscSender};
 use flurm_wire::{Errno, Message, Release};
 
@@ -206,7 +204,7 @@ pub(super) fn internal_error(panic: Panic) -> Message {
     flurm_base::sometimes!("a panic failed one request");
     tracing::error!("could not answer a request: {panic}");
     let text = "internal error in the controller; its log has the details";
-    Refused::because(Errno::SLURM_ERROR.0, text).message()
+    Refusal::new(Errno::SLURM_ERROR, text).into()
 }
 
 /// Logs `reply` if it is a refusal.

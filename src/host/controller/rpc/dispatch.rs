@@ -191,7 +191,7 @@ async fn answer_once<E: Env>(
                 return Ok(if is_accepted { reply } else { repeated().unwrap_or(reply) });
             }
         }
-        Err(refused) => refused.message(),
+        Err(refused) => refused.into(),
     };
     leadership.confirm(controller).await?;
     Ok(reply)
@@ -278,9 +278,9 @@ pub(super) async fn prepare<'a, E: Env>(
     // `decide` checks the limits again, on what the plugins have made of the request.
     decide::admit(request, message, controller.locked().cluster()).map_err(|refusal| *refusal)?;
     let resolved = lookup::resolve(controller, request, message).await;
-    let resolved = resolved.map_err(|failure| failure.refusal_of(message).message())?;
+    let resolved = resolved.map_err(|failure| failure.refusal_of(message))?;
     let renamed = topology_names::to_stored(message, &controller.setup().files().topologies);
-    let message = match renamed.map_err(|refused| refused.message())? {
+    let message = match renamed? {
         Some(renamed) => Cow::Owned(renamed),
         None => submit_host::verified(controller, &request.peer, message).await,
     };

@@ -1,8 +1,8 @@
 //! Carries out the leader's decision on a request: commits commands and builds the reply.
 
 use flurm_base::Time;
-use flurm_ctld::{Action, Refused, ReplyKind};
-use flurm_model::{Command, Operation, Reply};
+use flurm_ctld::{Action, ReplyKind};
+use flurm_model::{Command, Operation, Refusal, Reply};
 use flurm_rt::{Clock, Env};
 use flurm_wire::records::BurstBufferStatus;
 use flurm_wire::{Errno, Message};
@@ -207,11 +207,11 @@ pub(super) async fn reconfigure_cluster<E: Env>(attempt: &Attempt<'_, E>) -> Mes
         Ok(()) => {
             warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
             // scontrol prints the text, and succeeds.
-            Refused::because(Errno::SLURM_SUCCESS.0, warnings.join("\n")).message()
+            Refusal::new(Errno::SLURM_SUCCESS, warnings.join("\n")).into()
         }
         Err(error) => {
             tracing::error!("could not reconfigure: {error}");
-            Refused::because(Errno::SLURM_ERROR.0, error.to_string()).message()
+            Refusal::new(Errno::SLURM_ERROR, error.to_string()).into()
         }
     }
 }

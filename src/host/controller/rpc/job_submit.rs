@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use flurm_ctld::{LuaValue, PrivilegedFields, Refused, SiteRule, SubmitContext, SubmitPlugin};
+use flurm_ctld::{LuaValue, PrivilegedFields, SiteRule, SubmitContext, SubmitPlugin};
+use flurm_model::Refusal;
 use flurm_rt::{Clock, Env, Mutex as _};
 use flurm_wire::records::JobDesc;
 use flurm_wire::{Errno, Message};
@@ -65,7 +66,7 @@ pub(crate) async fn run_plugins<'a, E: Env>(
             refusal =
                 Some(match entry.filter(|_| matches!(message, Message::RequestUpdateCrontab(_))) {
                     Some(at) => flurm_ctld::crontab_refused((at.line_start, at.line_end), &refused),
-                    None => refused.message(),
+                    None => refused.into(),
                 });
             break;
         }
@@ -94,7 +95,7 @@ async fn apply<E: Env>(
     plugins: &[SubmitPlugin],
     context: &SubmitContext<'_>,
     job: &mut Job<'_>,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     controller.with_tables(|view| flurm_ctld::check_before_plugins(job.desc, context, view))?;
     for plugin in plugins {
         match plugin {
@@ -138,7 +139,7 @@ async fn apply_script<E: Env>(
     controller: &Controller<E>,
     context: &SubmitContext<'_>,
     job: &mut Job<'_>,
-) -> Result<(), Refused> {
+) -> Result<(), Refusal> {
     let call =
         controller.with_tables(|view| flurm_ctld::script_call(job.desc, job.offset, context, view));
     let Some(mut call) = call else { return Ok(()) };
@@ -147,7 +148,7 @@ async fn apply_script<E: Env>(
     call.desc.insert("alloc_node".into(), LuaValue::Text(address.into()));
     let result = job_submit_lua::call(controller, call).await.map_err(|text| {
         tracing::error!("job_submit/lua: {text}");
-        Refused::because(Errno::SLURM_ERROR.0, format!("job_submit/lua: {text}"))
+        Refusal::new(Errno::SLURM_ERROR, format!("job_submit/lua: {text}"))
     })?;
     job.messages.extend(result.said.clone());
     flurm_ctld::apply_script_result(job.desc, &result)?;

@@ -55,7 +55,7 @@ pub(super) async fn answer<E: Env>(
     Some(match authorized {
         Ok(()) => handler.await,
         Err(refused) => {
-            let reply = refused.message();
+            let reply = Message::from(refused);
             log_refusal(caller, message, &reply);
             reply
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::sync::Mutex;
-use flurm_ctld::{Gather, Refused};
-use flurm_model::{Command, Operation, Reply, TaskAct};
+use flurm_ctld::Gather;
+use flurm_model::{Command, Operation, Refusal, Reply, TaskAct};
 use flurm_rt::{AsyncRuntime, Env};
 use flurm_wire::messages::kill_flags;
 use flurm_wire::{Errno, Message};
@@ -88,11 +88,11 @@ async fn commit<E: Env>(
         _ => attempt.open(&plan, None).await,
     };
     match opened {
-        Ok(Reply::Refused(refusal)) => Ok(Refused::from(refusal).message()),
+        Ok(Reply::Refused(refusal)) => Ok(refusal.into()),
         Ok(_) => complete(attempt, term, commands, gather).await,
         Err(ProposeFailure::TooLarge) => {
             let text = format!("{} changes exceed a log entry; send them in parts", commands.len());
-            Ok(Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text).message())
+            Ok(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text).into())
         }
         Err(failure) => Err(failure),
     }
@@ -145,7 +145,7 @@ mod tests {
     fn only_a_cancellation_is_repeated() {
         let by = Actor { uid: 7, privileged: false };
         let of = |signal, flags, gather: &Gather| {
-            canceller(&Operation::Kill { job: JobId(1), by, signal, flags }.at(Time(0)), gather)
+            canceller(&Operation::Kill { job: JobId(1), by, signal, flags }.at(Time::EPOCH), gather)
         };
         let killed = Gather::Killed(Vec::new());
         assert_eq!(of(SIGKILL, kill_flags::VERBOSE, &killed), Some(7));

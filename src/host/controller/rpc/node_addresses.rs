@@ -1,7 +1,6 @@
 //! Answers `REQUEST_NODE_ALIAS_ADDRS`.
 
-use flurm_ctld::Refused;
-use flurm_model::NodeName;
+use flurm_model::{NodeName, Refusal};
 use flurm_rt::Env;
 use flurm_wire::messages::NodeAddrsAnswer;
 use flurm_wire::{Errno, Message, Release};
@@ -24,14 +23,14 @@ pub(crate) async fn answer<E: Env>(
         }
     }
     if resolved.is_empty() {
-        return Refused::plain(Errno::SLURM_NO_CHANGE_IN_DATA.0).message();
+        return Errno::SLURM_NO_CHANGE_IN_DATA.into();
     }
     let release = Release::from_version(release).unwrap_or(Release::NEWEST);
     match setup.auth().sign_addresses(&resolved, release, setup.slurmd_uid()).await {
         Ok(signed) => Message::ResponseNodeAliasAddrs(NodeAddrsAnswer { net_cred: Some(signed) }),
         Err(error) => {
             tracing::error!("could not sign the addresses of nodes: {error}");
-            Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, error.to_string()).message()
+            Refusal::new(Errno::ESLURM_NOT_SUPPORTED, error.to_string()).into()
         }
     }
 }

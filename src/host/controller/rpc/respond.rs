@@ -1,6 +1,6 @@
 //! Decodes an authenticated request, identifies its sender and has it answered.
 
-use flurm_ctld::Refused;
+use flurm_model::Refusal;
 use flurm_rt::{Env, Net, Peer};
 use flurm_wire::{Errno, Frame, Message, Release};
 
@@ -12,7 +12,6 @@ use crate::controller::rpc::route::{Call, route};
 use crate::controller::rpc::{local, lookup};
 use crate::controller::state::Controller;
 use crate::log_target::CONTROLLER_RPC;
-use crate::net::rpc::TRY_AGAIN;
 
 /// Size limit of a request that is not from SlurmUser or root: twice the most that one can store.
 /// Decoding takes up to ten times as much memory.
@@ -20,10 +19,10 @@ const USER_BODY_BYTES_MAX: usize = 16 << 20;
 
 /// Refuses a request because munged or the name service failed on this machine. The sender is sent
 /// on to the next controller, if there is one.
-pub(super) fn unavailable<E: Env>(controller: &Controller<E>, text: String) -> Refused {
+pub(super) fn unavailable<E: Env>(controller: &Controller<E>, text: String) -> Refusal {
     match controller.setup().conf().controllers.len() {
-        1 => Refused::because(TRY_AGAIN.0, text),
-        _ => Refused::plain(Errno::ESLURM_IN_STANDBY_MODE.0),
+        1 => Refusal::new(Errno::EAGAIN, text),
+        _ => Refusal::from(Errno::ESLURM_IN_STANDBY_MODE),
     }
 }
 
@@ -42,7 +41,7 @@ pub(super) async fn respond<E: Env>(
         && !controller.setup().auth().is_slurm_user(verified.identity.uid)
     {
         let text = format!("request: {length} bytes exceed the limit of {USER_BODY_BYTES_MAX}");
-        return plain(Refused::because(Errno::ESLURM_PATHNAME_TOO_LONG.0, text).message());
+        return plain(Refusal::new(Errno::ESLURM_PATHNAME_TOO_LONG, text).into());
     }
     let message = match frame.message() {
         Ok(message) => message,
@@ -67,7 +66,7 @@ pub(super) async fn respond<E: Env>(
                 "a request was turned away because its user was not found in time"
             );
             tracing::warn!(target: CONTROLLER_RPC, "refused {}: {error}", message.name());
-            return plain(unavailable(controller, error.to_string()).message());
+            return plain(unavailable(controller, error.to_string()).into());
         }
     };
     let sender = Forwarded {

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use flurm_base::Span;
 use flurm_base::knob::Knob;
-use flurm_ctld::{Refused, requests};
+use flurm_ctld::requests;
+use flurm_model::Refusal;
 use flurm_raft::ForwardError;
 use flurm_rt::{AsyncRuntime, Clock, Env, Net};
 use flurm_wire::{Errno, Message, Release, names};
@@ -71,7 +72,7 @@ pub(crate) async fn call_as<E: Env>(
     caller: &Verified,
     message: &Message,
 ) -> Message {
-    let failed = |text: String| Refused::because(Errno::SLURM_ERROR.0, text).message();
+    let failed = |text: String| Refusal::new(Errno::SLURM_ERROR, text).into();
     let user = match lookup::user_of(controller, message, caller).await {
         Ok(user) => user,
         Err(error) => return failed(error.to_string()),

@@ -23,7 +23,6 @@ use crate::http;
 use crate::log_target::CONTROLLER_RPC;
 use crate::net::frame_io::FrameError;
 use crate::net::incoming::{Incoming, NO_ROOM};
-use crate::net::rpc::TRY_AGAIN;
 use crate::net::sessions::Connection;
 use crate::task::detach;
 
@@ -286,7 +285,7 @@ fn refusal<E: Env>(
     }
     controller.metrics().rpc.auth_failed();
     match unverified.errno {
-        TRY_AGAIN => unavailable(controller, unverified.text).message(),
+        Errno::EAGAIN => unavailable(controller, unverified.text).into(),
         errno => code(errno),
     }
 }

@@ -1,8 +1,9 @@
 //! `scontrol token`: issues a JWT. Any replica can, because only the key is needed.
 
-use flurm_ctld::{Identity, Refused, TokenPolicy};
+use flurm_ctld::{Identity, TokenPolicy};
+use flurm_model::Refusal;
 use flurm_rt::Env;
-use flurm_wire::messages::{ReturnCode, TokenRequest, TokenResponse};
+use flurm_wire::messages::{TokenRequest, TokenResponse};
 use flurm_wire::{Errno, Message};
 
 use crate::auth::settings::Kind;
@@ -16,9 +17,9 @@ pub(crate) async fn answer<E: Env>(
 ) -> Message {
     match token(setup, caller, request).await {
         Ok(token) => Message::ResponseAuthToken(TokenResponse { token: Some(token) }),
-        Err(Refused { errno, text }) => {
+        Err(Refusal { errno, text }) => {
             tracing::info!(uid = caller.uid, "refused a token: {text}");
-            Message::ResponseSlurmRc(ReturnCode { return_code: errno })
+            Message::from(errno)
         }
     }
 }
@@ -27,7 +28,7 @@ async fn token<E: Env>(
     setup: &Setup<E>,
     caller: Identity,
     request: &TokenRequest,
-) -> Result<String, Refused> {
+) -> Result<String, Refusal> {
     let auth = setup.auth();
     let (has_jwt, privileged) =
         (auth.settings().accepts(Kind::Jwt), auth.is_slurm_user(caller.uid));
@@ -36,7 +37,7 @@ async fn token<E: Env>(
     let (name, lifespan_s) = policy.grant(request, user.ok().flatten().map(|user| user.name))?;
     let Some(token) = auth.issue_jwt(&name, lifespan_s) else {
         let text = "no HS256 key is configured, or the lifespan is too long";
-        return Err(Refused::because(Errno::ESLURM_AUTH_UNABLE_TO_GENERATE_TOKEN.0, text));
+        return Err(Refusal::new(Errno::ESLURM_AUTH_UNABLE_TO_GENERATE_TOKEN, text));
     };
     tracing::info!(uid = caller.uid, "issued a token for {name}, valid for {lifespan_s} seconds");
     Ok(token)

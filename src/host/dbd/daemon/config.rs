@@ -228,7 +228,7 @@ mod tests {
     fn no_release_is_shown_the_database_credentials() {
         let conf = parse("StoragePass=secret\nStorageUser=secret\nDefaultQOS=visible");
         for release in Release::ALL {
-            let reply = format!("{:?}", config_reply(&conf, release, Time(0)));
+            let reply = format!("{:?}", config_reply(&conf, release, Time::EPOCH));
             assert!(reply.contains("visible") && !reply.contains("secret"), "{reply}");
         }
     }

@@ -9,7 +9,6 @@ use flurm_wire::records::BatchJobLaunch;
 use flurm_wire::{Errno, Release};
 
 use crate::log_target::NODE_RPC;
-use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::trace::OpenSpan;
 use crate::node::job::{attempts, prolog};
 use crate::node::register;
@@ -25,7 +24,7 @@ pub(super) async fn launch_batch<E: Env>(
 ) -> Errno {
     let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
     if !is_slurmctld && !register::accepts_launch(daemon, &launch.spank_job_env) {
-        return TRY_AGAIN;
+        return Errno::EAGAIN;
     }
     if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {
         return register::refuse_other_run(daemon);
@@ -99,7 +98,7 @@ async fn act_on_launch<E: Env>(
         }
         // slurmctld requeues the job for this error, and fails it for any other.
         LaunchVerdict::OlderAttemptEnding if is_slurmctld => return Errno::ESLURM_DUPLICATE_JOB_ID,
-        LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
+        LaunchVerdict::OlderAttemptEnding => return Errno::EAGAIN,
     }
     let span = OpenSpan::begin(&daemon.attempt(job, attempt));
     let started = record_and_start(daemon, &order).await;

@@ -16,7 +16,6 @@ use flurm_wire::records::KillJob;
 use flurm_wire::{Errno, Release};
 
 use crate::log_target::NODE_RPC;
-use crate::net::rpc::TRY_AGAIN;
 use crate::net::signal_tag;
 use crate::node::job::{attempts, prolog, steps};
 use crate::node::state::NodeDaemon;
@@ -47,7 +46,7 @@ pub(super) async fn signal_for_any_sender<E: Env>(
     adapt_signal(&daemon.ledger(), &mut request);
     for _ in 0..SIGNAL_TRIES_MAX {
         match signal_tasks(daemon, &request, caller).await {
-            TRY_AGAIN => E::Rt::sleep(SIGNAL_PAUSE).await,
+            Errno::EAGAIN => E::Rt::sleep(SIGNAL_PAUSE).await,
             Errno::ESLURM_ALREADY_DONE => break,
             errno => return errno,
         }

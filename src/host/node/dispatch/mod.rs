@@ -33,7 +33,6 @@ use crate::drain::Active;
 use crate::log_target::NODE_RPC;
 use crate::net::frame_io::write_frame;
 use crate::net::incoming::{Incoming, NO_ROOM};
-use crate::net::rpc::TRY_AGAIN;
 use crate::net::sessions::{Connection, Connections};
 use crate::node::job::{bcast, prepare, steps, suspend};
 use crate::node::resources::energy;
@@ -202,7 +201,7 @@ async fn send<E: Env>(
 fn refusal<E: Env>(daemon: &NodeDaemon<E>, msg_type: u16, unverified: &Unverified) -> Reply {
     tracing::warn!(target: NODE_RPC, msg_type, "refused a message: {unverified}");
     if unverified.errno == NO_ROOM {
-        return Reply::of(code(TRY_AGAIN), UID_ANY);
+        return Reply::of(code(Errno::EAGAIN), UID_ANY);
     }
     daemon.metrics().rpc.auth_failed();
     Reply::of(code(unverified.errno), UID_ANY)

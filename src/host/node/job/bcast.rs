@@ -35,7 +35,6 @@ const PROGRAM: u16 = 8;
 const LZ4: u16 = 2;
 /// Maximum decompressed block size. sbcast compresses at most ten times its block size at once.
 const UNPACKED_MAX: usize = 1 << 30;
-const EAGAIN: Errno = Errno(11);
 const EINVAL: Errno = Errno(22);
 
 /// Why a block of `sbcast` is not authorized.
@@ -187,7 +186,7 @@ fn begin<E: Env>(
     let mut broadcasts = daemon.broadcasts();
     let Some(number) = broadcasts.make_room(key) else {
         tracing::warn!(job = job.0, "refused a file broadcast: too many are in progress");
-        return Err(EAGAIN);
+        return Err(Errno::EAGAIN);
     };
     let mut libraries = None;
     if block.flags & PROGRAM != 0 {

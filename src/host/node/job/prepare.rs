@@ -12,7 +12,6 @@ use flurm_wire::launch_fields::{lease_of, names_other_spool, run_of, term_of};
 use flurm_wire::records::{CredentialBody, PrologLaunch};
 use flurm_wire::{EXTERN_STEP, Errno, Release};
 
-use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts::{self, Attempt};
 use crate::node::job::{programs, prolog, steps};
 use crate::node::state::NodeDaemon;
@@ -29,7 +28,7 @@ pub(crate) async fn launch_prolog<E: Env>(
 ) -> Errno {
     let is_slurmctld = Box::pin(orders::adapt(daemon, &mut launch.spank_job_env)).await;
     if !is_slurmctld && !register::accepts_launch(daemon, &launch.spank_job_env) {
-        return TRY_AGAIN;
+        return Errno::EAGAIN;
     }
     if names_other_spool(&launch.spank_job_env, daemon.boot().record.spool_id()) {
         return register::refuse_other_run(daemon);
@@ -64,7 +63,7 @@ pub(crate) async fn launch_prolog<E: Env>(
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::Stale | LaunchVerdict::Ended => return Errno::ESLURMD_CREDENTIAL_REVOKED,
         LaunchVerdict::OtherRun => return register::refuse_other_run(daemon),
-        LaunchVerdict::OlderAttemptEnding => return TRY_AGAIN,
+        LaunchVerdict::OlderAttemptEnding => return Errno::EAGAIN,
     }
     if let Some(terms) = terms.flatten() {
         lease::enrol(daemon, (job, id), terms);

@@ -9,7 +9,6 @@ use std::sync::MutexGuard;
 use flurm_base::sync::Mutex;
 use flurm_wire::Errno;
 
-use crate::net::rpc::TRY_AGAIN;
 use crate::net::signal_tag::SignalKey;
 
 /// Number of signals remembered: all that 1,024 jobs and steps can have outstanding.
@@ -17,7 +16,7 @@ const REMEMBERED_MAX: usize = 16 << 10;
 
 #[derive(Default)]
 struct Replies {
-    /// [`TRY_AGAIN`] while the delivery is in progress.
+    /// [`Errno::EAGAIN`] while the delivery is in progress.
     by_key: BTreeMap<SignalKey, Errno>,
     /// The completed deliveries, oldest first.
     completed: VecDeque<SignalKey>,
@@ -47,9 +46,9 @@ impl SignalHistory {
             if let Some(reply) = replies.by_key.get(&key) {
                 return *reply;
             }
-            replies.by_key.insert(key, TRY_AGAIN);
+            replies.by_key.insert(key, Errno::EAGAIN);
         }
-        let mut delivery = Delivery { history: self, key, reply: TRY_AGAIN };
+        let mut delivery = Delivery { history: self, key, reply: Errno::EAGAIN };
         delivery.reply = deliver.await;
         delivery.reply
     }
@@ -62,7 +61,7 @@ impl SignalHistory {
 impl Drop for Delivery<'_> {
     fn drop(&mut self) {
         let mut replies = self.history.lock();
-        if self.reply == TRY_AGAIN {
+        if self.reply == Errno::EAGAIN {
             replies.by_key.remove(&self.key);
             return;
         }

@@ -28,7 +28,7 @@ use flurm_wire::records::{Credential, LaunchTasks, Reattach};
 use flurm_wire::{BATCH_STEP, EXTERN_STEP, Errno, JobRef, Message, Release, StepId};
 
 use super::error::PrepareError;
-use crate::net::rpc::{TRY_AGAIN, return_code};
+use crate::net::rpc::return_code;
 use crate::node::job::attempts::{self, Attempt, Part};
 use crate::node::job::trace::{self, OpenSpan};
 use crate::node::job::{bcast, prolog, srun_io, suspend, unallocated};
@@ -71,7 +71,7 @@ pub(crate) async fn launch<E: Env>(
     }
     // srun does not repeat a launch that is refused.
     if !crate::node::register::wait_until_registered(daemon).await {
-        return Ok(TRY_AGAIN);
+        return Ok(Errno::EAGAIN);
     }
     let job = launch.step_id.job_id;
     if slurmctld(daemon).is_some() && launch.stepmgr.is_some() {
@@ -155,7 +155,7 @@ async fn confirm_old_credential<E: Env>(
     if age <= CREDENTIAL_AGE_MAX || attempt.phase().is_some() {
         return Ok(());
     }
-    let runs = is_allocated(&attempt).await.ok_or(TRY_AGAIN)?;
+    let runs = is_allocated(&attempt).await.ok_or(Errno::EAGAIN)?;
     if runs { Ok(()) } else { Err(Errno::ESLURMD_CREDENTIAL_REVOKED) }
 }
 
@@ -168,7 +168,7 @@ async fn confirm_after_boot<E: Env>(attempt: &Attempt<E>) -> Result<(), Errno> {
     if CONFIRM_AFTER_BOOT < up_for || attempt.phase().is_some() {
         return Ok(());
     }
-    if is_allocated(attempt).await.ok_or(TRY_AGAIN)? {
+    if is_allocated(attempt).await.ok_or(Errno::EAGAIN)? {
         return Ok(());
     }
     flurm_base::sometimes!("a node that had booted was told that a step's job is over");
@@ -215,7 +215,7 @@ async fn accept<E: Env>(
     match verdict {
         LaunchVerdict::Start | LaunchVerdict::AlreadyLaunched => {}
         LaunchVerdict::OlderAttemptEnding | LaunchVerdict::OtherRun => {
-            return TRY_AGAIN;
+            return Errno::EAGAIN;
         }
         // slurmd does not tell srun why it refuses a credential.
         LaunchVerdict::Stale | LaunchVerdict::Ended => {
@@ -573,7 +573,7 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
         if found {
             detach::<E>(daemon.counted(terminate_gracefully(daemon.clone(), container)));
         }
-        return if found { Errno::SLURM_SUCCESS } else { TRY_AGAIN };
+        return if found { Errno::SLURM_SUCCESS } else { Errno::EAGAIN };
     }
     match container.signal(i32::from(signal)).await {
         Ok(true) => Errno::SLURM_SUCCESS,
@@ -583,7 +583,7 @@ async fn signal_part<E: Env>(daemon: &NodeDaemon<E>, part: &Part, signal: u16) -
             Errno::ESLURMD_STEP_NOTRUNNING
         }
         // The tasks are about to start or have just exited; the caller retries to find out.
-        Ok(false) => TRY_AGAIN,
+        Ok(false) => Errno::EAGAIN,
         Err(error) => {
             tracing::warn!("could not signal a step: {error}");
             Errno::ESLURMD_KILL_TASK_FAILED

@@ -14,7 +14,6 @@ use flurm_node::ledger::{Pause, PauseVerdict};
 use flurm_rt::{AsyncRuntime, Container, Env, Proc};
 use flurm_wire::Errno;
 
-use crate::net::rpc::TRY_AGAIN;
 use crate::node::job::attempts::{self, Attempt};
 use crate::node::state::NodeDaemon;
 use crate::spool::cpu_frequency;
@@ -61,7 +60,7 @@ pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) 
     // A repeated order sends SIGTSTP too: the first may have found no process yet.
     match apply_latest(&daemon.attempt(job, attempt), true).await {
         true => Errno::SLURM_SUCCESS,
-        false => TRY_AGAIN,
+        false => Errno::EAGAIN,
     }
 }
 
@@ -69,7 +68,7 @@ pub(crate) async fn handle<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) 
 /// suspended later.
 pub(crate) async fn handle_once<E: Env>(daemon: &NodeDaemon<E>, order: SuspendOrder) -> Errno {
     match handle(daemon, order).await {
-        TRY_AGAIN => {
+        Errno::EAGAIN => {
             detach::<E>(suspend_new_step(daemon.attempt(order.job, order.attempt)));
             Errno::SLURM_SUCCESS
         }

@@ -10,7 +10,7 @@ use flurm_wire::messages::StepComplete;
 use flurm_wire::records::CredentialBody;
 use flurm_wire::{Errno, Message, Release};
 
-use crate::net::rpc::{TRY_AGAIN, return_code};
+use crate::net::rpc::return_code;
 use crate::node::job::attempts::{self, Attempt};
 use crate::node::state::NodeDaemon;
 use crate::node::trial::slurmctld;
@@ -67,6 +67,6 @@ pub(crate) async fn relay<E: Env>(daemon: &NodeDaemon<E>, end: StepComplete) -> 
     match reply.and_then(|reply| return_code(&reply)) {
         Ok(Errno::ESLURM_INVALID_JOB_ID | Errno::ESLURM_ALREADY_DONE) => Errno::SLURM_SUCCESS,
         Ok(errno) => errno,
-        Err(_) => TRY_AGAIN,
+        Err(_) => Errno::EAGAIN,
     }
 }

@@ -4,7 +4,7 @@ use flurm_base::slurm::{MEM_PER_CPU, NICE_OFFSET, job_flags};
 use flurm_ctld::{Identity, Submitter};
 use flurm_model::{Import, JobSpec, Memory, Size};
 use flurm_wire::records::JobDesc;
-use flurm_wire::{Errno, NO_VAL, NO_VAL16, NO_VAL64, Release, Text};
+use flurm_wire::{NO_VAL, NO_VAL16, NO_VAL64, Release, Text};
 
 use super::state::{has_started, is_finished};
 use super::{Context, Saved, admission, subject};
@@ -54,7 +54,7 @@ pub(super) fn spec(
     let translate = if is_batch { flurm_ctld::batch_job } else { flurm_ctld::allocation_job };
     let mut spec =
         translate(&desc, &submitter).map_err(|refused| match refused.text.is_empty() {
-            true => Loss::Refused(format!("FLURM refuses its request: {}", Errno(refused.errno))),
+            true => Loss::Refused(format!("FLURM refuses its request: {}", refused.errno)),
             false => Loss::Refused(refused.text),
         })?;
     complete(import, context, saved, &mut spec);

@@ -180,7 +180,7 @@ fn keep_end_time(record: &JobStateRecord, job: &mut Job) {
     let is_plain = job.base == JobBase::Running && job.preempt.is_none();
     let ends = time(record.end_time).zip(job.time_limit_end()).filter(|_| is_plain);
     if let Some((saved, computed)) = ends.filter(|(saved, computed)| saved != computed) {
-        let offset = saved.0.saturating_sub(computed.0);
+        let offset = saved.micros().saturating_sub(computed.micros());
         Arc::make_mut(&mut job.spec).requests.details.set_end_offset(Some(offset));
     }
 }
@@ -223,6 +223,6 @@ fn apply_priority(record: &JobStateRecord, job: &mut Job) {
     }
     if job.base == JobBase::Pending {
         job.reason = reason.filter(|it| *it != Reason::None).unwrap_or(Reason::HeldAdmin);
-        job.reason_text = record.state_desc.clone().unwrap_or_default();
+        job.reason_text = record.state_desc.as_deref().unwrap_or_default().into();
     }
 }

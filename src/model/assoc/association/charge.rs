@@ -109,7 +109,7 @@ impl Cluster {
         let (holding, jobs) = (&self.index.holding, &self.jobs);
         let first = LazyCell::new(|| holding.iter().filter_map(|id| jobs[id].start).min());
         let matters = |usage: &Usage| first.is_some_and(|first| first < usage.reset());
-        crate::cluster::table::retain(&mut self.usage, |_, usage| {
+        super::retain(&mut self.usage, |_, usage| {
             !usage.since(since).decayed(at, half_life).is_gone() || matters(usage)
         });
         let mut all = std::mem::take(&mut self.qos_usage);

@@ -10,6 +10,14 @@ use std::collections::BTreeMap;
 use flurm_conf::associations::{AdminLevel, Association, Associations, Rights};
 use serde::{Deserialize, Serialize};
 
+/// Removes the entries that `keep` rejects.
+fn retain<K: Ord + Clone, V: Clone>(map: &mut imbl::OrdMap<K, V>, keep: impl Fn(&K, &V) -> bool) {
+    let rejected = map.iter().filter(|(key, value)| !keep(key, value));
+    for key in Vec::from_iter(rejected.map(|(key, _)| key.clone())) {
+        map.remove(&key);
+    }
+}
+
 /// `AccountingStorageEnforce` as Slurm's bits (slurm.h, `ACCOUNTING_ENFORCE_*`).
 pub mod enforce {
     /// A job needs an association.

@@ -100,7 +100,7 @@ impl Cluster {
         }
         // A mistake in associations.conf must not erase the fair-share history.
         if self.settings.accounting.source == AssociationSource::Storage {
-            crate::cluster::table::retain(&mut self.usage, |key, _| indexes.contains_key(key));
+            super::retain(&mut self.usage, |key, _| indexes.contains_key(key));
             self.qos_usage.retain(|name, _| now.qos.iter().any(|qos| qos.name == *name));
         }
     }

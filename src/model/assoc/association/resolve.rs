@@ -138,7 +138,7 @@ impl Cluster {
                 Some(account) => format!("the user is not in account {account}"),
                 None => "the user has no association".to_owned(),
             };
-            return Err(Refusal::new(Errno::InvalidAccount, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_ACCOUNT, text));
         }
         let own = found.first().copied().flatten();
         spec.account =
@@ -202,7 +202,7 @@ impl Cluster {
             }
         };
         let text = format!("AccountingStorageEnforce is set, but {cause}");
-        Err(Refusal::new(Errno::InvalidAccount, text))
+        Err(Refusal::new(Errno::ESLURM_INVALID_ACCOUNT, text))
     }
 
     /// The QOS that an association allows; `None` if it allows any.
@@ -237,7 +237,7 @@ impl Cluster {
         let default = || self.default_qos(found?).cloned();
         let name = spec.qos.as_ref().map(|name| name.to_ascii_lowercase()).or_else(default);
         let name = name.unwrap_or_else(|| QOS_NORMAL.to_owned());
-        let refused = |text: String| Err(Refusal::new(Errno::InvalidQos, text));
+        let refused = |text: String| Err(Refusal::new(Errno::ESLURM_INVALID_QOS, text));
         let is_enforced = accounting.enforce & enforce::QOS != 0;
         let qos = self.qos(&name);
         // Keeping a job history does not oblige a site to define its QOS.
@@ -272,7 +272,7 @@ impl Cluster {
         let name = self.index.directory.names.get(&spec.uid);
         let user = name.and_then(|name| accounting.associations.users.get(name));
         let is_enforced = accounting.enforce & enforce::WCKEYS != 0;
-        let refused = |text: String| Err(Refusal::new(Errno::InvalidWcKey, text));
+        let refused = |text: String| Err(Refusal::new(Errno::ESLURM_INVALID_WCKEY, text));
         let Some(wckey) = &spec.requests.wckey else {
             let default = user.and_then(|user| user.default_wckey.as_deref());
             if is_enforced && default.is_none() {

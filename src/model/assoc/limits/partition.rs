@@ -63,16 +63,16 @@ impl Cluster {
         if conf.reservation_required && !has_reservation
             || conf.root_only && !self.is_slurm_user(sender)
         {
-            return Some(Errno::AccessDenied);
+            return Some(Errno::ESLURM_ACCESS_DENIED);
         }
-        (conf.no_root && spec.uid == 0).then_some(Errno::UserIdMissing)
+        (conf.no_root && spec.uid == 0).then_some(Errno::ESLURM_USER_ID_MISSING)
     }
 
     fn list_error(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Errno> {
         let errors = [
-            (Exclusion::Qos, Errno::InvalidQos),
-            (Exclusion::Group, Errno::MissingPartitionGroup),
-            (Exclusion::Account, Errno::InvalidAccount),
+            (Exclusion::Qos, Errno::ESLURM_INVALID_QOS),
+            (Exclusion::Group, Errno::ESLURM_JOB_MISSING_REQUIRED_PARTITION_GROUP),
+            (Exclusion::Account, Errno::ESLURM_INVALID_ACCOUNT),
         ];
         errors
             .into_iter()
@@ -83,7 +83,7 @@ impl Cluster {
     /// The error for a job that a partition's access rules exclude, under any `EnforcePartLimits`.
     pub fn access_error(&self, spec: &JobSpec, conf: &PartitionConf, sender: u32) -> Option<Errno> {
         if self.unknown_users().contains(&spec.uid) {
-            return Some(Errno::UserIdMissing);
+            return Some(Errno::ESLURM_USER_ID_MISSING);
         }
         self.entry_error(spec, conf, sender).or_else(|| self.list_error(spec, conf))
     }
@@ -114,26 +114,26 @@ impl Cluster {
         }
         let (size, exempt, is_up) = (&spec.size, self.exemptions(spec), conf.state.starts());
         if is_up && !self.has_cpus(conf, size.cpus_min) {
-            return Some(Errno::TooManyRequestedCpus);
+            return Some(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS);
         }
         if is_up && size.nodes_min as usize > conf.nodes.len() {
-            return Some(Errno::InvalidNodeCount);
+            return Some(Errno::ESLURM_INVALID_NODE_COUNT);
         }
         let mut required = spec.nodes_required.iter().filter_map(|name| self.node(name));
         if is_new
             && !spec.chooses_among_nodes()
             && required.any(|node| !self.has_member(&conf.name, node))
         {
-            return Some(Errno::RequestedNodesNotInPartition);
+            return Some(Errno::ESLURM_REQUESTED_NODES_NOT_IN_PARTITION);
         }
         let too_few = size.nodes_min < exempt.nodes_min(conf);
         let too_many =
             Limit::Max(size.nodes_max.unwrap_or(size.nodes_min)) > exempt.nodes_max(conf);
         if is_up && (too_few || too_many) {
-            return Some(Errno::InvalidNodeCount);
+            return Some(Errno::ESLURM_INVALID_NODE_COUNT);
         }
         if is_up && spec.time_limit > Some(exempt.time_max(conf)) {
-            return Some(Errno::InvalidTimeLimit);
+            return Some(Errno::ESLURM_INVALID_TIME_LIMIT);
         }
         let is_enforced = self.settings.enforce_part_limits != EnforcePartLimits::No;
         is_enforced.then(|| self.list_error(spec, conf)).flatten()
@@ -182,11 +182,11 @@ impl Cluster {
                     size.nodes_max.is_none_or(|max| max >= exempt.nodes_min(conf))
                 }))
         {
-            return Err(Errno::InvalidNodeCount.into());
+            return Err(Errno::ESLURM_INVALID_NODE_COUNT.into());
         }
         let (shortest, errno) = match spec.time_min {
-            Some(minutes) => (Some(Limit::Max(minutes)), Errno::InvalidTimeMinLimit),
-            None => (spec.time_limit.filter(|_| is_enforced), Errno::InvalidTimeLimit),
+            Some(minutes) => (Some(Limit::Max(minutes)), Errno::ESLURM_INVALID_TIME_MIN_LIMIT),
+            None => (spec.time_limit.filter(|_| is_enforced), Errno::ESLURM_INVALID_TIME_LIMIT),
         };
         match none_allows(&|conf| shortest <= Some(exempt.time_max(conf))) {
             true => Err(errno.into()),
@@ -199,7 +199,7 @@ impl Cluster {
         let is_requested = spec.requests.bitflags & MEMORY_SET != 0;
         self.enforce(spec, |conf| {
             (is_requested && self.request_in(spec, conf).is_none())
-                .then_some(Errno::InvalidTaskMemory)
+                .then_some(Errno::ESLURM_INVALID_TASK_MEMORY)
         })
     }
 
@@ -207,15 +207,15 @@ impl Cluster {
     pub(crate) fn check_defaults(&self, spec: &JobSpec) -> Result<(), Refusal> {
         self.enforce(spec, |conf| {
             let reason = self.reason_in(spec, conf).filter(|it| *it != Reason::PartitionDown);
-            reason.map(|_| Errno::RequestedPartConfigUnavailable)
+            reason.map(|_| Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE)
         })
     }
 
     /// The limit or state of a partition that keeps a request from starting there.
     pub fn reason_in(&self, spec: &JobSpec, conf: &PartitionConf) -> Option<Reason> {
         match (self.partition_error(spec, conf, spec.uid, false), conf.state) {
-            (Some(Errno::InvalidTimeLimit), _) => Some(Reason::PartitionTimeLimit),
-            (Some(Errno::InvalidNodeCount), _) => Some(Reason::PartitionNodeLimit),
+            (Some(Errno::ESLURM_INVALID_TIME_LIMIT), _) => Some(Reason::PartitionTimeLimit),
+            (Some(Errno::ESLURM_INVALID_NODE_COUNT), _) => Some(Reason::PartitionNodeLimit),
             (Some(_), _) => Some(Reason::PartitionConfig),
             (None, PartitionState::Down) => Some(Reason::PartitionDown),
             (None, PartitionState::Inactive) => Some(Reason::PartitionInactive),
@@ -243,7 +243,7 @@ impl Cluster {
             return self.access_error(spec, conf, spec.uid).map(|_| Reason::PartitionConfig);
         }
         Some(match self.access_error(spec, conf, spec.uid)? {
-            Errno::InvalidQos => Reason::QosNotAllowed,
+            Errno::ESLURM_INVALID_QOS => Reason::QosNotAllowed,
             _ if self.excludes(Exclusion::Account, spec, conf) => Reason::PartitionConfig,
             _ => Reason::AccountNotAllowed,
         })

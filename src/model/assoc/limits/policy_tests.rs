@@ -162,7 +162,7 @@ fn a_pending_job_counts_in_the_qos_of_each_partition() {
     let first = fixture.try_submit(both()).expect("it is the first");
     assert_eq!(
         fixture.try_submit(both()).expect_err("one is queued").errno,
-        Errno::AccountingPolicy
+        Errno::ESLURM_ACCOUNTING_POLICY
     );
     fixture.starts(first, &["n1"]);
     fixture.try_submit(both()).expect("the first runs in main");
@@ -198,13 +198,21 @@ fn the_components_of_a_hetjob_count_together() {
 fn enforce_part_limits_decides_between_a_refusal_and_a_pending_job() {
     type Rule = fn(&mut PartitionConf);
     let rules: [(Rule, Errno, Reason); 5] = [
-        (|it| it.allow_qos.push("single".into()), Errno::InvalidQos, Reason::QosNotAllowed),
-        (|it| it.deny_qos.push("Q".into()), Errno::InvalidQos, Reason::QosNotAllowed),
-        (|it| it.allow_accounts.push("c".into()), Errno::InvalidAccount, Reason::PartitionConfig),
-        (|it| it.deny_accounts.push("a".into()), Errno::InvalidAccount, Reason::PartitionConfig),
+        (|it| it.allow_qos.push("single".into()), Errno::ESLURM_INVALID_QOS, Reason::QosNotAllowed),
+        (|it| it.deny_qos.push("Q".into()), Errno::ESLURM_INVALID_QOS, Reason::QosNotAllowed),
+        (
+            |it| it.allow_accounts.push("c".into()),
+            Errno::ESLURM_INVALID_ACCOUNT,
+            Reason::PartitionConfig,
+        ),
+        (
+            |it| it.deny_accounts.push("a".into()),
+            Errno::ESLURM_INVALID_ACCOUNT,
+            Reason::PartitionConfig,
+        ),
         (
             |it| it.allow_groups.push("staff".into()),
-            Errno::MissingPartitionGroup,
+            Errno::ESLURM_JOB_MISSING_REQUIRED_PARTITION_GROUP,
             Reason::AccountNotAllowed,
         ),
     ];
@@ -236,14 +244,14 @@ fn entry_rules_concern_the_sender_the_owner_and_the_reservation() {
     let root_only = PartitionConf { root_only: true, ..PartitionConf::default() };
     let senders = [ALICE.uid, 0, cluster.settings().slurm_uid];
     let errors = senders.map(|sender| cluster.access_error(&spec(), &root_only, sender));
-    assert_eq!(errors, [Some(Errno::AccessDenied), None, None]);
+    assert_eq!(errors, [Some(Errno::ESLURM_ACCESS_DENIED), None, None]);
     let no_root = PartitionConf { no_root: true, ..PartitionConf::default() };
     let errors =
         [0, ALICE.uid].map(|uid| cluster.access_error(&JobSpec { uid, ..spec() }, &no_root, 0));
-    assert_eq!(errors, [Some(Errno::UserIdMissing), None]);
+    assert_eq!(errors, [Some(Errno::ESLURM_USER_ID_MISSING), None]);
     let reserved = PartitionConf { reservation_required: true, ..PartitionConf::default() };
     let mut spec = spec();
-    assert_eq!(cluster.access_error(&spec, &reserved, 0), Some(Errno::AccessDenied));
+    assert_eq!(cluster.access_error(&spec, &reserved, 0), Some(Errno::ESLURM_ACCESS_DENIED));
     spec.requests.reservation = Some("r".into());
     assert_eq!(cluster.access_error(&spec, &reserved, 0), None);
 }

@@ -109,7 +109,7 @@ impl Cluster {
             let limits = usage.of_job(spec, partition, spec.time_limit);
             let after = || limits.with(|| requested.clone(), |_| true, false);
             if limits.before_selection(false).or_else(after).is_some() {
-                return Err(Errno::AccountingPolicy.into());
+                return Err(Errno::ESLURM_ACCOUNTING_POLICY.into());
             }
             // Components share no nodes, so any distinct names serve.
             let nodes = 0..requested.nodes.min(self.nodes_listed() as u64);

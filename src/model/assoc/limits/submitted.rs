@@ -35,7 +35,7 @@ impl Class {
             account: job.spec.account.clone(),
             qos: job.spec.qos_choices().next().map(String::from),
             partition: job.partition.clone(),
-            partitions: if is_pending { job.partitions.clone() } else { Vec::new() },
+            partitions: if is_pending { job.partitions.to_vec() } else { Vec::new() },
         }
     }
 

@@ -151,10 +151,10 @@ fn too_many_submissions_are_refused() {
         reply.map(drop).map_err(|refusal| refusal.errno)
     };
     assert_eq!(submit("a", Some("q")), Ok(()));
-    assert_eq!(submit("b", Some("q")), Err(Errno::AccountingPolicy));
+    assert_eq!(submit("b", Some("q")), Err(Errno::ESLURM_ACCOUNTING_POLICY));
     assert_eq!(submit("b", None), Ok(()));
     assert_eq!(submit("a", None), Ok(()));
-    assert_eq!(submit("b", None), Err(Errno::AccountingPolicy));
+    assert_eq!(submit("b", None), Err(Errno::ESLURM_ACCOUNTING_POLICY));
 }
 
 /// A job that requests per-node GRES and licenses.
@@ -226,7 +226,7 @@ fn deny_on_limit_refuses_at_submission() {
         reply.map(drop).map_err(|refusal| (refusal.errno, refusal.text))
     };
     assert_eq!(submit("a", "q", 4), Ok(()), "the QOS limit takes precedence");
-    let refused = (Errno::AccountingPolicy, Reason::QosMaxCpuPerJob.text().to_owned());
+    let refused = (Errno::ESLURM_ACCOUNTING_POLICY, Reason::QosMaxCpuPerJob.text().to_owned());
     assert_eq!(submit("a", "q", 5), Err(refused));
     assert_eq!(submit("a", "normal", 5), Ok(()), "accepted without DenyOnLimit");
 }

@@ -30,9 +30,9 @@ impl Cluster {
     /// Validates a new job against its association and QOS limits, which may set its time limit.
     pub(crate) fn apply_limits(&self, spec: &mut JobSpec) -> Result<(), Refusal> {
         let tasks = spec.array.as_ref().map_or(1, |array| array.tasks.count());
-        let time_limit = self
-            .validate_limits(spec, spec.time_limit, Occasion::Submission(tasks))
-            .map_err(|reason| Refusal::new(Errno::AccountingPolicy, reason.text()))?;
+        let time_limit =
+            self.validate_limits(spec, spec.time_limit, Occasion::Submission(tasks))
+                .map_err(|reason| Refusal::new(Errno::ESLURM_ACCOUNTING_POLICY, reason.text()))?;
         if spec.time_limit.is_none() {
             spec.time_min = spec.time_min.or(spec.deadline.map(|_| 1));
             if !flurm_base::planted::is("model_imposes_no_time_limit") {

@@ -62,7 +62,8 @@ fn data_counts_once_and_is_freed_with_its_last_job() {
 #[test]
 fn copies_of_a_shared_spec_are_estimated() {
     let mut fixture = Fixture::new(1);
-    let id = fixture.try_submit(array(JobSpec { submit_line: Some(text()), ..spec() })).unwrap();
+    let id =
+        fixture.try_submit(array(JobSpec { submit_line: Some(text().into()), ..spec() })).unwrap();
     let nice = |nice| JobChanges { nice: Some(nice), ..JobChanges::default() };
     assert_eq!(fixture.grows(&fixture.update_of(id, None, nice(1))), (0, 0));
     assert_eq!(fixture.grows(&fixture.update_of(id, Some("1-10"), nice(2))), (1, 1));

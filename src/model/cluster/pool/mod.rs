@@ -11,7 +11,7 @@ mod part;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use flurm_base::CowMap;
 
 pub(crate) use self::load::PoolLoader;
 use self::part::Digest;
@@ -47,9 +47,9 @@ impl Entry {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool {
     /// By owner and digest.
-    entries: OrdMap<(u32, Digest), Entry>,
+    entries: CowMap<(u32, Digest), Entry>,
     /// The digests of the shared and the large parts.
-    digests: OrdMap<Key, Digest>,
+    digests: CowMap<Key, Digest>,
     /// The last digest stored, by kind. Successive values are often equal, and comparing them is
     /// much faster than hashing.
     recent: [Digest; 7],
@@ -93,7 +93,7 @@ impl Pool {
             }
         }
         let digest = part.digest(&digests);
-        if self.entries.contains_key(&(uid, digest)) {
+        if self.entries.get(&(uid, digest)).is_some() {
             part.children().iter().for_each(|child| self.release_part(uid, child));
             return self.refer(uid, digest);
         }
@@ -147,7 +147,7 @@ impl Pool {
 
     /// The size of a stored part and its number of references.
     pub(crate) fn usage(&self, uid: u32, part: &Part) -> (u64, u64) {
-        let entry = self.digests.get(&part.key(uid)).map(|digest| &self.entries[&(uid, *digest)]);
+        let entry = self.digests.get(&part.key(uid)).and_then(|it| self.entries.get(&(uid, *it)));
         entry.map_or_else(|| (part.bytes(), 1), |it| (it.bytes.into(), it.references.into()))
     }
 
@@ -163,14 +163,14 @@ impl Pool {
         let (digests, sizes): (Vec<Digest>, Vec<u64>) =
             children.iter().map(|child| self.missing(uid, child, seen)).unzip();
         let digest = part.digest(&digests);
-        let is_new = !self.entries.contains_key(&(uid, digest)) && seen.insert((uid, digest));
+        let is_new = self.entries.get(&(uid, digest)).is_none() && seen.insert((uid, digest));
         (digest, sizes.iter().sum::<u64>() + if is_new { part.bytes() } else { 0 })
     }
 
     /// Whether the pool holds exactly the parts of `specs`, with the right counts.
     pub(crate) fn matches<'a>(&self, specs: impl Iterator<Item = &'a Arc<JobSpec>>) -> bool {
         let (mut references, mut totals) = (BTreeMap::<Key, u32>::new(), Totals::default());
-        let (mut stored, mut digests) = (BTreeMap::new(), OrdMap::new());
+        let (mut stored, mut digests) = (BTreeMap::new(), Vec::new());
         for spec in specs {
             *references.entry((spec.uid, Arc::as_ptr(spec).addr())).or_default() += 1;
         }
@@ -183,7 +183,8 @@ impl Pool {
             }
         }
         let texts = self.entries.iter().flat_map(|((uid, _), entry)| entry.part.texts(*uid));
-        let is_indexed = stored.len() == self.entries.len() && digests == self.digests;
+        let is_indexed =
+            stored.len() == self.entries.len() && self.digests == CowMap::from_iter(digests);
         is_indexed && totals == self.totals && stored == references && self.texts.matches(texts)
     }
 }

@@ -42,7 +42,7 @@ proptest::proptest! {
     ) {
         let (mut receipt, mut map) = (Receipt::default(), std::collections::BTreeMap::new());
         for (index, is_done) in parts {
-            let reply = if is_done { Reply::Done } else { Reply::Refused(Errno::Disabled.into()) };
+            let reply = if is_done { Reply::Done } else { Reply::Refused(Errno::ESLURM_DISABLED.into()) };
             if receipt.reply(index).is_none() {
                 receipt.record(index, &reply);
             }
@@ -55,10 +55,10 @@ proptest::proptest! {
 #[test]
 fn floods_are_bounded_and_spare_other_users() {
     let (mut table, plan) = (Receipts::default(), vec![0; 1 << 20]);
-    table.open(Time(0), id(0, 0), &[]);
+    table.open(Time::EPOCH, id(0, 0), &[]);
     let kept = |table: &Receipts, uid| (0..20).filter_map(|it| table.get(id(uid, it))).count();
     for uid in 1..=10 {
-        (0..20).for_each(|number| table.open(Time(0), id(uid, number), &plan));
+        (0..20).for_each(|number| table.open(Time::EPOCH, id(uid, number), &plan));
         assert!(kept(&table, uid) * plan.len() <= USER_BYTES_MAX);
     }
     assert!((1..=10).map(|uid| kept(&table, uid)).sum::<usize>() * plan.len() <= BYTES_MAX);
@@ -69,8 +69,8 @@ fn floods_are_bounded_and_spare_other_users() {
 #[test]
 fn receipts_expire_with_time_but_not_with_a_jump_of_the_clock() {
     let mut table = Receipts::default();
-    table.open(Time(0), id(1, 1), &[]);
-    let mut at = Time(0) + Span::secs(86_400);
+    table.open(Time::EPOCH, id(1, 1), &[]);
+    let mut at = Time::EPOCH + Span::secs(86_400);
     for _ in 0..AGE_MAX.0 / CLOCK_STEP_MAX.0 {
         assert!(table.get(id(1, 1)).is_some());
         table.expire(at);

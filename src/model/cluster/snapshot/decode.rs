@@ -93,7 +93,7 @@ impl SnapshotDecoder {
         cluster.apply_planted_bugs();
         cluster.reindex();
         if flurm_base::planted::is("model_snapshot_forgets_request_ages") {
-            cluster.index.requests_by_age.clear();
+            cluster.index.requests_by_age = Default::default();
         }
         Ok(cluster)
     }
@@ -125,8 +125,8 @@ impl SnapshotDecoder {
                 self.parts.push(Part::Batch(Arc::new(batch)), child);
             }
             Record::Job(job, spec) => self.add_job(*job, &spec)?,
-            Record::Steps(id, steps) => self.cluster().steps.insert(id, steps),
-            Record::Crontab(uid, crontab) => self.cluster().crontabs.insert(uid, crontab),
+            Record::Steps(id, steps) => _ = self.cluster().steps.insert(id, steps),
+            Record::Crontab(uid, crontab) => _ = self.cluster().crontabs.insert(uid, crontab),
             Record::End => self.has_ended = true,
         }
         Ok(())
@@ -155,7 +155,7 @@ impl SnapshotDecoder {
                 self.parts.add_spec(&mut job.spec, numbers.into_iter().chain(batch).map(position));
             }
         }
-        match self.cluster().jobs.insert_unpooled(Arc::new(job)) {
+        match self.cluster().jobs.insert_unpooled(job) {
             None => Ok(()),
             Some(_) => Err(corrupt("a job is stored twice")),
         }

@@ -4,18 +4,19 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use flurm_base::{JobId, codec, fnv1a};
+use flurm_base::{ArcMap, JobId, codec, fnv1a};
 use imbl::OrdMap;
 
 use super::{LENGTH_BYTES, PartNumber, Record, Script, Spec};
 use crate::cluster::pool::{BLANK, Key, Part, without_parts};
-use crate::cluster::table::Table;
 use crate::codec::KIND_SNAPSHOT;
 use crate::packing::{Text, TextKey};
 use crate::{Batch, Cluster, Crontab, Job, JobSteps};
 
 /// Size at which a chunk is closed. The last job in it may add the size of one request.
 const CHUNK_BYTES: usize = 256 << 10;
+
+type Remaining<K, V> = Box<dyn Iterator<Item = (K, Arc<V>)> + Send + Sync>;
 
 /// The chunks of a snapshot. Later changes of the [`Cluster`] do not affect them.
 pub struct SnapshotEncoder {
@@ -24,10 +25,10 @@ pub struct SnapshotEncoder {
     head: Option<Box<Cluster>>,
     texts: <OrdMap<TextKey, Text> as IntoIterator>::IntoIter,
     /// Held to the end, so that the addresses in `parts` and `specs` stay valid.
-    _jobs: OrdMap<JobId, Arc<Job>>,
-    jobs_left: <OrdMap<JobId, Arc<Job>> as IntoIterator>::IntoIter,
-    steps: <Table<JobId, JobSteps> as IntoIterator>::IntoIter,
-    crontabs: <Table<u32, Crontab> as IntoIterator>::IntoIter,
+    _jobs: ArcMap<JobId, Job>,
+    jobs_left: Remaining<JobId, Job>,
+    steps: Remaining<JobId, JobSteps>,
+    crontabs: Remaining<u32, Crontab>,
     has_ended: bool,
     parts: BTreeMap<Key, PartNumber>,
     specs: BTreeMap<Key, JobId>,
@@ -70,9 +71,9 @@ impl SnapshotEncoder {
             head: Some(Box::new(head)),
             texts: cluster.jobs.texts().entries().clone().into_iter(),
             _jobs: cluster.jobs.records().clone(),
-            jobs_left: cluster.jobs.records().clone().into_iter(),
-            steps: cluster.steps.clone().into_iter(),
-            crontabs: cluster.crontabs.clone().into_iter(),
+            jobs_left: Box::new(cluster.jobs.records().shared().frozen()),
+            steps: Box::new(cluster.steps.shared().frozen()),
+            crontabs: Box::new(cluster.crontabs.shared().frozen()),
             has_ended: false,
             parts: BTreeMap::new(),
             specs: BTreeMap::new(),

@@ -21,7 +21,7 @@ fn large(argument: &str) -> JobSpec {
         environment: vec!["e".repeat(LARGE)].into(),
         ..Batch::default()
     };
-    let submit_line = Some("l".repeat(LARGE));
+    let submit_line = Some("l".repeat(LARGE).into());
     let mut spec = JobSpec { batch: Some(Arc::new(batch)), submit_line, ..spec() };
     spec.requests.extra = Some("x".repeat(LARGE));
     spec

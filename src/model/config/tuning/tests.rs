@@ -23,11 +23,11 @@ fn overrides_survive_failover_but_not_reconfigure() {
         |fixture: &Fixture| fixture.cluster.settings().priority.as_ref().unwrap().dampening;
     let configure = |by_order| {
         let config = Box::new(crate::Config { by_order, ..config.clone() });
-        Operation::configure(config).at(Time(1))
+        Operation::configure(config).at(Time::from_micros(1))
     };
     fixture.apply(&configure(false));
-    fixture.apply(&Operation::Tune { tune: Tune::Dampening(5) }.at(Time(2)));
-    fixture.apply(&Operation::Tune { tune: Tune::LogLevel(6) }.at(Time(2)));
+    fixture.apply(&Operation::Tune { tune: Tune::Dampening(5) }.at(Time::from_micros(2)));
+    fixture.apply(&Operation::Tune { tune: Tune::LogLevel(6) }.at(Time::from_micros(2)));
     assert_eq!(factor(&fixture), 5);
     fixture.apply(&configure(false));
     assert_eq!((factor(&fixture), fixture.cluster.tuning().log_level), (5, Some(6)));

@@ -24,7 +24,7 @@ impl Cluster {
         act: &TaskAct,
     ) -> Outcome {
         let known = self.index.arrays.get(&array);
-        let known = known.ok_or_else(|| Refusal::from(Errno::InvalidJobId))?;
+        let known = known.ok_or_else(|| Refusal::from(Errno::ESLURM_INVALID_JOB_ID))?;
         let mut outcomes = Vec::new();
         let Some(tasks) = tasks else {
             for id in Vec::from_iter(known.records.iter().copied()) {
@@ -58,7 +58,7 @@ impl Cluster {
         }
         // One outcome for all: a request can name `MaxArraySize` tasks that do not exist.
         if !unknown.is_empty() {
-            let refusal = Some(Refusal::from(Errno::InvalidJobId));
+            let refusal = Some(Refusal::from(Errno::ESLURM_INVALID_JOB_ID));
             outcomes.push(TaskOutcome { tasks: unknown.into_iter().collect(), refusal });
         }
         Ok(Reply::Tasks { array, outcomes })
@@ -111,12 +111,12 @@ impl Cluster {
         if let TaskAct::Kill { signal, .. } = act {
             let refusal = match *signal == SIGKILL {
                 true => self.drop_pending_tasks(cx, id, &selected),
-                false => Some(Refusal::from(Errno::TransitionStateNoUpdate)),
+                false => Some(Refusal::from(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE)),
             };
             return vec![TaskOutcome { tasks: selected, refusal }];
         }
         if let TaskAct::Suspend { .. } = act {
-            let refusal = Some(Refusal::from(Errno::JobPending));
+            let refusal = Some(Refusal::from(Errno::ESLURM_JOB_PENDING));
             return vec![TaskOutcome { tasks: selected, refusal }];
         }
         let mut outcomes = Vec::new();

@@ -28,7 +28,7 @@ impl Fixture {
         let Reply::Tasks { outcomes, .. } = self.apply(&command).reply else { panic!("no tasks") };
         let text = |outcome: &crate::TaskOutcome| match &outcome.refusal {
             None => outcome.tasks.to_string(),
-            Some(refusal) => format!("{}: {:?}", outcome.tasks, refusal.errno),
+            Some(refusal) => format!("{}: {}", outcome.tasks, refusal.errno),
         };
         outcomes.iter().map(text).collect()
     }
@@ -124,7 +124,7 @@ fn a_task_is_held_alone_and_others_are_not() {
     );
     assert_eq!(
         fixture.act_on_tasks(id, Some("1,3-4,6-7,9"), hold()),
-        ["1,3-4,6-7", "9: InvalidJobId"]
+        ["1,3-4,6-7", "9: ESLURM_INVALID_JOB_ID"]
     );
     assert_eq!(fixture.job(id).reason, Reason::HeldUser);
     let release = Some(PriorityChange::Release);
@@ -142,13 +142,13 @@ fn cancel_drops_pending_tasks_and_terminates_running_ones() {
     assert_eq!(fixture.state(JobId(2)), "Cancelled+COMPLETING");
     assert_eq!(fixture.job(id).name_in_words(), "1_[4-7]");
     let usr1 = TaskAct::Kill { signal: 10, flags: 0 };
-    assert_eq!(fixture.act_on_tasks(id, Some("5"), usr1), ["5: TransitionStateNoUpdate"]);
-    assert_eq!(fixture.act_on_tasks(id, None, kill()), ["4-7", "1: AlreadyDone"]);
+    assert_eq!(fixture.act_on_tasks(id, Some("5"), usr1), ["5: ESLURM_TRANSITION_STATE_NO_UPDATE"]);
+    assert_eq!(fixture.act_on_tasks(id, None, kill()), ["4-7", "1: ESLURM_ALREADY_DONE"]);
     assert_eq!(fixture.job(id).base, JobBase::Cancelled);
     assert_eq!(fixture.job(id).name_in_words(), "1_[4-7]");
     let (at, array) = (fixture.now, JobId(99));
     let command = Operation::OfTasks { by: ALICE, array, tasks: None, act: kill() }.at(at);
-    assert_eq!(fixture.apply(&command).reply, Reply::Refused(Errno::InvalidJobId.into()));
+    assert_eq!(fixture.apply(&command).reply, Reply::Refused(Errno::ESLURM_INVALID_JOB_ID.into()));
 }
 
 #[test]
@@ -160,16 +160,16 @@ fn arrays_over_the_configured_limits_are_refused() {
     config.settings.array_size_max = Some(10);
     config.settings.job_count_max = 8;
     fixture.configure(config.clone());
-    assert_eq!(errno(&mut fixture, array("10", None)), Err(Errno::InvalidArray));
-    assert_eq!(errno(&mut fixture, array("1-9", None)), Err(Errno::MaxJobCount));
+    assert_eq!(errno(&mut fixture, array("10", None)), Err(Errno::ESLURM_INVALID_ARRAY));
+    assert_eq!(errno(&mut fixture, array("1-9", None)), Err(Errno::ESLURM_MAX_JOB_COUNT));
     let interactive = JobSpec { batch: None, ..array("1-2", None) };
-    assert_eq!(errno(&mut fixture, interactive), Err(Errno::InvalidArray));
+    assert_eq!(errno(&mut fixture, interactive), Err(Errno::ESLURM_INVALID_ARRAY));
     assert_eq!(errno(&mut fixture, array("1-8", None)), Ok(JobId(1)));
-    assert_eq!(errno(&mut fixture, spec()), Err(Errno::MaxJobCount));
+    assert_eq!(errno(&mut fixture, spec()), Err(Errno::ESLURM_MAX_JOB_COUNT));
     config.settings.job_count_max = 100;
     config.settings.array_tasks_max = Some(3);
     fixture.configure(config);
-    assert_eq!(errno(&mut fixture, array("1-4", None)), Err(Errno::InvalidArray));
+    assert_eq!(errno(&mut fixture, array("1-4", None)), Err(Errno::ESLURM_INVALID_ARRAY));
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn requeued_tasks_keep_their_order() {
 
 #[test]
 fn a_new_qos_for_an_array_is_no_error_for_its_running_tasks() {
-    let cases = [(26, "1: JobNotPending"), (crate::FORMAT_VERSION, "1")];
+    let cases = [(26, "1: ESLURM_JOB_NOT_PENDING"), (crate::FORMAT_VERSION, "1")];
     for (version, outcome) in cases {
         let mut fixture = Fixture::at(version, 2);
         let id = fixture.submits_array("1-3", None);
@@ -292,7 +292,7 @@ fn a_new_qos_for_an_array_is_no_error_for_its_running_tasks() {
         assert_eq!(fixture.act_on_tasks(id, None, update.clone())[1], outcome);
         assert_eq!(fixture.job(id).spec.qos.as_deref(), Some("low"));
         assert_eq!(fixture.job(task).spec.qos, None);
-        assert_eq!(fixture.act_on_tasks(id, Some("1"), update), ["1: JobNotPending"]);
+        assert_eq!(fixture.act_on_tasks(id, Some("1"), update), ["1: ESLURM_JOB_NOT_PENDING"]);
     }
 }
 

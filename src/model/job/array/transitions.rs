@@ -15,7 +15,7 @@ impl Cluster {
     pub(crate) fn check_array(&self, spec: &JobSpec) -> Result<(), Refusal> {
         let Some(array) = &spec.array else { return Ok(()) };
         let size_max = self.settings.array_size_max();
-        let refuse = |text: String| Err(Refusal::new(Errno::InvalidArray, text));
+        let refuse = |text: String| Err(Refusal::new(Errno::ESLURM_INVALID_ARRAY, text));
         match array.tasks.last() {
             None => refuse(String::from("the array has no task")),
             _ if spec.batch.is_none() => refuse(String::from("only batch jobs can be arrays")),
@@ -129,7 +129,7 @@ impl Cluster {
         let forgets = flurm_base::planted::is("model_starts_array_tasks_twice");
         self.change_job(at, id, |job, _| {
             let array = job.array.as_mut().expect("only arrays are split");
-            if !forgets || last || at.0 % 3 != 0 {
+            if !forgets || last || at.micros() % 3 != 0 {
                 let was_there = array.undivided.remove(task);
                 assert!(was_there, "the task to split is not in the meta record");
             }

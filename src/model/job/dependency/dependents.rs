@@ -27,7 +27,7 @@ const NEEDS_OUTCOME_SINCE: u16 = 39 << 8;
 pub(crate) struct Dependents {
     pub(super) by_job: OrdMap<JobId, OrdSet<JobId>>,
     pub(super) by_name: OrdMap<(u32, String), OrdSet<JobId>>,
-    pub(crate) due: OrdSet<(Time, JobId)>,
+    pub(crate) due: flurm_base::CowSet<(Time, JobId)>,
 }
 
 impl Dependents {
@@ -95,7 +95,7 @@ impl Cluster {
             return legacy::rules::read_dependencies(self, id, release, depends);
         }
         if depends.any && super::split(text).len() > text.split('?').count() {
-            return Err(Refusal::new(Errno::Dependency, "`,` and `?` cannot be combined"));
+            return Err(Refusal::new(Errno::ESLURM_DEPENDENCY, "`,` and `?` cannot be combined"));
         }
         for one in &depends.list {
             self.check_condition(id, release, one, self.target_of(one), || {
@@ -127,7 +127,7 @@ impl Cluster {
         is_unknown: impl FnOnce() -> bool,
     ) -> Result<(), Refusal> {
         if id.is_some_and(|id| self.is_of(id, target)) {
-            return Err(Refusal::new(Errno::Dependency, "a job cannot depend on itself"));
+            return Err(Refusal::new(Errno::ESLURM_DEPENDENCY, "a job cannot depend on itself"));
         }
         let needs_outcome =
             matches!(one.kind, DependencyKind::AfterOk | DependencyKind::AfterNotOk);
@@ -137,7 +137,7 @@ impl Cluster {
             && is_unknown()
         {
             let text = format!("job {} is unknown, or ended more than MinJobAge ago", one.job);
-            return Err(Refusal::new(Errno::Dependency, text));
+            return Err(Refusal::new(Errno::ESLURM_DEPENDENCY, text));
         }
         Ok(())
     }
@@ -166,7 +166,11 @@ impl Cluster {
         depends: &Dependencies,
     ) -> Result<(), Refusal> {
         let is_reached = |id| self.reached(depends).0.into_iter().any(|it| self.is_of(id, it));
-        if id.is_some_and(is_reached) { Err(Errno::CircularDependency.into()) } else { Ok(()) }
+        if id.is_some_and(is_reached) {
+            Err(Errno::ESLURM_CIRCULAR_DEPENDENCY.into())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the jobs that those named in `from` depend on within [`DEPTH_MAX`] steps, and the
@@ -253,7 +257,7 @@ impl Cluster {
                 let waits = job.spec.begin.is_some_and(|begin| begin > at);
                 let free = if waits { Reason::BeginTime } else { Reason::None };
                 job.reason = reason.unwrap_or(free);
-                job.reason_text.clear();
+                job.reason_text = Box::default();
             }
         });
         cx.events.push(Event::JobChanged(id));

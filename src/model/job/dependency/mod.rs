@@ -232,7 +232,7 @@ pub(crate) fn evaluate(kind: DependencyKind, progress: Progress) -> DependencySt
 }
 
 fn refuse(text: impl Into<String>) -> Refusal {
-    Refusal::new(Errno::Dependency, text)
+    Refusal::new(Errno::ESLURM_DEPENDENCY, text)
 }
 
 /// Splits at separators outside brackets.
@@ -284,7 +284,10 @@ fn parse_part(part: &str, size_max: u32, list: &mut Conditions) -> Result<(), Re
             "aftercorr" => DependencyKind::AfterCorr,
             "afterburstbuffer" => DependencyKind::AfterBurstBuffer,
             "expand" => {
-                return Err(Refusal::new(Errno::NotSupported, "job expansion is not supported"));
+                return Err(Refusal::new(
+                    Errno::ESLURM_NOT_SUPPORTED,
+                    "job expansion is not supported",
+                ));
             }
             _ => return Err(unknown()),
         };

@@ -260,9 +260,12 @@ fn dependencies_are_updated_and_cycles_are_refused() {
     fixture.submits();
     let (second, third) =
         (fixture.submit_dependent("afterany:1"), fixture.submit_dependent("afterany:2"));
-    assert_eq!(fixture.depends(second, "afterok:3").unwrap_err().errno, Errno::CircularDependency);
-    assert_eq!(fixture.depends(second, "afterok:2").unwrap_err().errno, Errno::Dependency);
-    assert_eq!(fixture.depends(second, "nonsense").unwrap_err().errno, Errno::Dependency);
+    assert_eq!(
+        fixture.depends(second, "afterok:3").unwrap_err().errno,
+        Errno::ESLURM_CIRCULAR_DEPENDENCY
+    );
+    assert_eq!(fixture.depends(second, "afterok:2").unwrap_err().errno, Errno::ESLURM_DEPENDENCY);
+    assert_eq!(fixture.depends(second, "nonsense").unwrap_err().errno, Errno::ESLURM_DEPENDENCY);
     let clear = JobChanges { dependency: Some(String::new()), ..JobChanges::default() };
     assert_eq!(fixture.updates(third, ALICE, clear), Reply::Done);
     assert_eq!(fixture.dependency_status(third), free());
@@ -314,7 +317,7 @@ fn shown(text: &str) -> String {
     match Dependencies::parse(text, 1001) {
         Ok(Some(parsed)) => parsed.to_string(),
         Ok(None) => String::from("nothing"),
-        Err(refusal) => format!("{:?}", refusal.errno),
+        Err(refusal) => refusal.errno.to_string(),
     }
 }
 
@@ -356,9 +359,9 @@ fn nonsense_is_refused() {
         "afterwards:7",
         "afterok:4294967296",
     ] {
-        assert_eq!(shown(bad), "Dependency", "{bad}");
+        assert_eq!(shown(bad), "ESLURM_DEPENDENCY", "{bad}");
     }
-    assert_eq!(shown("expand:7"), "NotSupported");
+    assert_eq!(shown("expand:7"), "ESLURM_NOT_SUPPORTED");
 }
 
 #[test]
@@ -373,7 +376,11 @@ fn cycle_check_handles_a_wide_pipeline_up_to_the_depth_limit() {
         stage = format!("afterok:{}", ids.join(":"));
         assert_eq!(fixture.depends(unrelated, &stage), Ok(Reply::Done));
         let refusal = fixture.depends(first, &stage).err().map(|refusal| refusal.errno);
-        assert_eq!(refusal, (depth <= 10).then_some(Errno::CircularDependency), "depth {depth}");
+        assert_eq!(
+            refusal,
+            (depth <= 10).then_some(Errno::ESLURM_CIRCULAR_DEPENDENCY),
+            "depth {depth}"
+        );
     }
 }
 
@@ -382,7 +389,7 @@ fn many_task_ranges_are_refused_without_expanding_them_all() {
     let ranges: String = (1..10_000).map(|job| format!(":{job}_[0-998]")).collect();
     let parse = || Dependencies::parse(&format!("afterok{ranges}"), 1001);
     let (parsed, _) = flurm_base::work::limit(10_000, parse);
-    assert_eq!(parsed.map_err(|refusal| refusal.errno), Err(Errno::Dependency));
+    assert_eq!(parsed.map_err(|refusal| refusal.errno), Err(Errno::ESLURM_DEPENDENCY));
 }
 
 #[test]

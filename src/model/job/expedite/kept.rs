@@ -49,7 +49,7 @@ impl Cluster {
             let (end, nodes) = self.jobs[id].kept_until(now)?;
             let (name, nodes) =
                 (Reservation::name_for_restart(*id), node_names(nodes).unwrap_or_default());
-            Some(Reservation { name, start: Time(0), end, nodes, ..Reservation::default() })
+            Some(Reservation { name, start: Time::EPOCH, end, nodes, ..Reservation::default() })
         })
     }
 

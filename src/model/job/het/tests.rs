@@ -89,7 +89,7 @@ fn one_invalid_component_refuses_the_hetjob() {
     let mut specs = three();
     specs[2].partitions = vec!["nowhere".into()];
     let Reply::Refused(refusal) = submit(&mut fixture, specs) else { panic!() };
-    assert_eq!(refusal.errno, Errno::InvalidPartitionName);
+    assert_eq!(refusal.errno, Errno::ESLURM_INVALID_PARTITION_NAME);
     assert_eq!(refusal.text, "component 2: invalid partition specified: nowhere");
     assert_eq!(fixture.cluster.jobs().count(), 0);
 }
@@ -159,7 +159,7 @@ fn all_end_with_their_leader() {
 fn only_a_running_component_can_be_cancelled_alone() {
     let (mut fixture, ids) = submitted();
     let Reply::Refused(refusal) = fixture.cancels(ids[1], ALICE) else { panic!() };
-    assert_eq!(refusal.errno, Errno::NotWholeHetJob);
+    assert_eq!(refusal.errno, Errno::ESLURM_NOT_WHOLE_HET_JOB);
     let kill = TaskAct::Kill { signal: 9, flags: 0 };
     assert_eq!(acts(&mut fixture, ids[0], kill), Reply::Done);
     assert_eq!(states(&fixture, &ids), ["Cancelled"; 3]);
@@ -199,7 +199,7 @@ fn a_job_is_requeued_held_and_released_as_a_whole() {
     let (mut fixture, ids) = running();
     assert_eq!(fixture.cancels(ids[2], ALICE), Reply::Done);
     let Reply::Refused(refusal) = fixture.requeues(ids[1]) else { panic!() };
-    assert_eq!(refusal.errno, Errno::NotHetJobLeader);
+    assert_eq!(refusal.errno, Errno::ESLURM_NOT_HET_JOB_LEADER);
     let flags = RequeueFlags { hold: true, ..RequeueFlags::default() };
     assert_eq!(acts(&mut fixture, ids[0], TaskAct::Requeue(flags)), Reply::Done);
     clean_up(&mut fixture, &ids);
@@ -215,7 +215,7 @@ fn a_job_is_requeued_held_and_released_as_a_whole() {
 fn a_job_is_suspended_as_a_whole() {
     let (mut fixture, ids) = running();
     let Reply::Refused(refusal) = fixture.suspends(ids[1]) else { panic!() };
-    assert_eq!(refusal.errno, Errno::NotWholeHetJob);
+    assert_eq!(refusal.errno, Errno::ESLURM_NOT_WHOLE_HET_JOB);
     assert_eq!(acts(&mut fixture, ids[0], TaskAct::Suspend { resume: false }), Reply::Done);
     assert_eq!(states(&fixture, &ids), ["Suspended"; 3]);
 }

@@ -86,7 +86,7 @@ impl Cluster {
         }
         if specs.is_empty() || specs.len() > COMPONENTS_MAX {
             let text = format!("a hetjob must have 1 to {COMPONENTS_MAX} components");
-            return Err(Refusal::new(Errno::NotSupported, text));
+            return Err(Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text));
         }
         let more = u64::try_from(specs.len()).unwrap_or(u64::MAX);
         self.check_max_job_count(more)?;
@@ -140,7 +140,7 @@ impl Cluster {
         }
         let different: BTreeSet<&JobId> = ids.iter().collect();
         if different.len() < count {
-            return Err(Refusal::new(Errno::MaxJobCount, "not enough free job IDs"));
+            return Err(Refusal::new(Errno::ESLURM_MAX_JOB_COUNT, "not enough free job IDs"));
         }
         Ok(ids)
     }
@@ -155,7 +155,7 @@ impl Cluster {
     ) -> Outcome {
         let job = self.find_job(leader)?;
         let Some(het) = job.het.as_ref().filter(|het| het.leader == leader) else {
-            return Err(Refusal::from(Errno::NotHetJobLeader));
+            return Err(Refusal::from(Errno::ESLURM_NOT_HET_JOB_LEADER));
         };
         let members: Vec<JobId> =
             het.members.iter().copied().filter(|id| self.jobs.contains_key(id)).collect();
@@ -210,7 +210,10 @@ impl Cluster {
     ) -> Outcome {
         let whole = self.jobs[&leader].het.as_ref().map_or(0, |het| het.members.len());
         if members.len() < whole {
-            return Err(Refusal::new(Errno::Disabled, "a hetjob component was already purged"));
+            return Err(Refusal::new(
+                Errno::ESLURM_DISABLED,
+                "a hetjob component was already purged",
+            ));
         }
         let reply = self.requeue_job(cx, leader, flags)?;
         let again = self.jobs[&leader].base == JobBase::Pending;
@@ -450,7 +453,9 @@ fn runs(job: &Job) -> bool {
 impl Cluster {
     /// Names the component in a refusal, except in that of a limit, whose name tools match.
     fn name_component(&self, offset: usize, mut refusal: Refusal) -> Refusal {
-        if self.version() < CLUSTER_VERSION_LIMITS || refusal.errno != Errno::AccountingPolicy {
+        if self.version() < CLUSTER_VERSION_LIMITS
+            || refusal.errno != Errno::ESLURM_ACCOUNTING_POLICY
+        {
             let text = if refusal.text.is_empty() { "refused" } else { refusal.text.as_str() };
             refusal.text = format!("component {offset}: {text}");
         }

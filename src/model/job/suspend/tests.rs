@@ -40,18 +40,18 @@ fn refused(errno: Errno) -> Reply {
 fn suspend_and_resume_check_the_job_state() {
     let mut fixture = Fixture::new(2);
     let id = fixture.submits();
-    assert_eq!(fixture.suspends(id), refused(Errno::JobPending));
-    assert_eq!(fixture.resumes(id), refused(Errno::JobPending));
+    assert_eq!(fixture.suspends(id), refused(Errno::ESLURM_JOB_PENDING));
+    assert_eq!(fixture.resumes(id), refused(Errno::ESLURM_JOB_PENDING));
     fixture.starts(id, &["n1"]);
-    assert_eq!(fixture.resumes(id), refused(Errno::JobNotSuspended));
+    assert_eq!(fixture.resumes(id), refused(Errno::ESLURM_JOB_NOT_SUSPENDED));
     assert_eq!(fixture.suspends(id), Reply::Done);
     assert_eq!(fixture.suspends(id), Reply::Done);
     assert_eq!(fixture.state(id), "Suspended");
     assert_eq!(fixture.resumes(id), Reply::Done);
     assert_eq!(fixture.state(id), "Running");
     fixture.cancels(id, ALICE);
-    assert_eq!(fixture.suspends(id), refused(Errno::AlreadyDone));
-    assert_eq!(fixture.suspends(JobId(99)), refused(Errno::InvalidJobId));
+    assert_eq!(fixture.suspends(id), refused(Errno::ESLURM_ALREADY_DONE));
+    assert_eq!(fixture.suspends(JobId(99)), refused(Errno::ESLURM_INVALID_JOB_ID));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn suspension_releases_cpus_but_not_memory() {
 fn its_time_limit_does_not_run() {
     let mut fixture = Fixture::new(1);
     let (id, start) = (starts_whole(&mut fixture), fixture.now);
-    let after = |seconds: i64| Some(Time(start.0 + seconds * 1_000_000));
+    let after = |seconds: i64| Some(Time::from_micros(start.micros() + seconds * 1_000_000));
     assert_eq!(fixture.cluster.time_limit_next(), after(600));
     fixture.passes(100);
     fixture.suspends(id);

@@ -32,9 +32,9 @@ impl Cluster {
                 self.set_stop_cause(cx, id, StopCause::Asked);
             }
             (JobBase::Suspended, false) => {}
-            (JobBase::Running, true) => return Err(Refusal::from(Errno::JobNotSuspended)),
-            (JobBase::Pending, _) => return Err(Refusal::from(Errno::JobPending)),
-            _ => return Err(Refusal::from(Errno::AlreadyDone)),
+            (JobBase::Running, true) => return Err(Refusal::from(Errno::ESLURM_JOB_NOT_SUSPENDED)),
+            (JobBase::Pending, _) => return Err(Refusal::from(Errno::ESLURM_JOB_PENDING)),
+            _ => return Err(Refusal::from(Errno::ESLURM_ALREADY_DONE)),
         }
         Ok(Reply::Done)
     }

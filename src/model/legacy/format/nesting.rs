@@ -107,10 +107,10 @@ fn read(stored: Stored) -> Option<Command> {
             Op::PlaceStep { job, key, spec, options: Some(options), launch: None }.at(at)
         }
         Stored::SignalDelivered { job, attempt, sequence } => {
-            Op::SignalDelivered { job, attempt, sequence }.at(Time(0))
+            Op::SignalDelivered { job, attempt, sequence }.at(Time::EPOCH)
         }
         Stored::StepSignalDelivered { job, attempt, step, sequence } => {
-            Op::StepSignalDelivered { job, attempt, step, sequence }.at(Time(0))
+            Op::StepSignalDelivered { job, attempt, step, sequence }.at(Time::EPOCH)
         }
         row => row.into_row()?,
     })

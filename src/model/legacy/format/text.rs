@@ -34,7 +34,7 @@ texts! {
     |value, text|
     String { encode: value.clone(), decode: Some(text.to_owned()) }
     Float { encode: value.0.to_string(), decode: text.parse().ok().map(Self) }
-    Time { encode: value.0.encode(), decode: i64::decode(text).map(Self) }
+    Time { encode: value.micros().encode(), decode: i64::decode(text).map(Self::from_micros) }
     Span { encode: value.as_secs().encode(), decode: u64::decode(text).map(Self::secs) }
     FairShare {
         encode: value.0.0.to_bits().encode(),
@@ -59,11 +59,11 @@ texts! {
         },
     }
     Refusal {
-        encode: format!("{} {}", value.errno.number(), value.text),
+        encode: format!("{} {}", value.errno.0, value.text),
         decode: {
             let (number, text) = text.split_once(' ')?;
             let mut errnos = crate::job::rejected::ERRNOS.into_iter();
-            Some(Self::new(errnos.find(|errno| number.parse() == Ok(errno.number()))?, text))
+            Some(Self::new(errnos.find(|errno| number.parse() == Ok(errno.0))?, text))
         },
     }
     FixedBilling {
@@ -108,7 +108,7 @@ texts! {
         })))),
     }
     KeptNodes {
-        encode: format!("{} {} {}", value.job, value.until.0, value.nodes),
+        encode: format!("{} {} {}", value.job, value.until.micros(), value.nodes),
         decode: {
             let mut fields = text.splitn(3, ' ');
             let (job, until) = (JobId(u32::decode(fields.next()?)?), Time::decode(fields.next()?)?);

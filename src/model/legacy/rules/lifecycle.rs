@@ -70,7 +70,7 @@ pub(crate) fn rates(cluster: &Cluster, job: &Job) -> Rates {
 }
 
 pub(crate) fn charged_run(cluster: &Cluster, job: &Job, now: Time) -> Option<(Time, Time)> {
-    let start = job.start?.max(Time(0));
+    let start = job.start?.max(Time::EPOCH);
     if !cluster.settings.accounting.is_current() {
         return Some((start, now));
     }

@@ -91,7 +91,7 @@ impl Cluster {
                 LimitOwner::Association(at) => &self.associations()[at].account,
             };
             let text = format!("{name} is limited to {} pending and running jobs", bound.limit);
-            Err(Refusal::new(Errno::AccountingPolicy, text))
+            Err(Refusal::new(Errno::ESLURM_ACCOUNTING_POLICY, text))
         })
     }
 
@@ -124,7 +124,9 @@ impl Cluster {
             }
         };
         match alone.scope(spec, partition).bounds_by_owner(&ALONE).into_iter().find(is_violated) {
-            Some(bound) => Err(Refusal::new(Errno::AccountingPolicy, bound.reason().text())),
+            Some(bound) => {
+                Err(Refusal::new(Errno::ESLURM_ACCOUNTING_POLICY, bound.reason().text()))
+            }
             None => Ok(()),
         }
     }

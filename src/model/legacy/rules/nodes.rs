@@ -195,7 +195,7 @@ pub(crate) fn check_state_change(
     };
     // A removed node stays until its jobs are released, so it can still be fenced.
     let known = !node.removed || state == NodeStateChange::Down && node.loss.is_some();
-    if allowed && known { Ok(()) } else { Err(Refusal::from(Errno::InvalidNodeState)) }
+    if allowed && known { Ok(()) } else { Err(Refusal::from(Errno::ESLURM_INVALID_NODE_STATE)) }
 }
 
 fn check_power_change(
@@ -205,14 +205,14 @@ fn check_power_change(
 ) -> Result<(), Refusal> {
     match state {
         NodeStateChange::RebootCancel if node.flags.has(NodeFlags::REBOOT_ISSUED) => {
-            Err(Refusal::from(Errno::RebootInProgress))
+            Err(Refusal::from(Errno::ESLURM_REBOOT_IN_PROGRESS))
         }
         NodeStateChange::RebootCancel if node.flags.has(NodeFlags::REBOOT_REQUESTED) => Ok(()),
-        NodeStateChange::RebootCancel => Err(Refusal::from(Errno::InvalidNodeState)),
+        NodeStateChange::RebootCancel => Err(Refusal::from(Errno::ESLURM_INVALID_NODE_STATE)),
         _ if cluster.settings.power.saves => Ok(()),
         _ => {
             let text = "power saving needs SuspendProgram and ResumeProgram";
-            Err(Refusal::new(Errno::InvalidNodeState, text))
+            Err(Refusal::new(Errno::ESLURM_INVALID_NODE_STATE, text))
         }
     }
 }

@@ -26,7 +26,9 @@ pub(crate) fn expand_qos(cluster: &Cluster, spec: &JobSpec) -> Result<(), Refusa
 /// No name has an `=`.
 pub(crate) fn check_license_names(text: &str) -> Result<(), Refusal> {
     match text.contains('=') && LicenseList::parse(text).is_some() {
-        true => Err(Refusal::new(Errno::InvalidLicenses, format!("unknown license {text}"))),
+        true => {
+            Err(Refusal::new(Errno::ESLURM_INVALID_LICENSES, format!("unknown license {text}")))
+        }
         false => Ok(()),
     }
 }

@@ -126,24 +126,24 @@ impl Cluster {
             && !conf.time_max.allows(wanted)
         {
             let text = format!("partition {name} allows at most {max} minutes");
-            return Some(Refusal::new(Errno::InvalidTimeLimit, text));
+            return Some(Refusal::new(Errno::ESLURM_INVALID_TIME_LIMIT, text));
         }
         let range_end = spec.size.nodes_max.filter(|_| self.version() >= CLUSTER_VERSION_SHAPES);
         if let Limit::Max(max) = exempt.nodes_max(conf)
             && range_end.unwrap_or(spec.size.nodes_min) > max
         {
             let text = format!("partition {name} allows at most {max} nodes");
-            return Some(Refusal::new(Errno::InvalidNodeCount, text));
+            return Some(Refusal::new(Errno::ESLURM_INVALID_NODE_COUNT, text));
         }
         let most = spec.size.nodes_max.unwrap_or(u32::MAX);
         if most < exempt.nodes_min(conf) {
             let text = format!("partition {name} requires at least {} nodes", conf.nodes_min);
-            return Some(Refusal::new(Errno::InvalidNodeCount, text));
+            return Some(Refusal::new(Errno::ESLURM_INVALID_NODE_COUNT, text));
         }
         if self.version() >= CLUSTER_VERSION_SHAPES {
             let errno = match spec.requests.bitflags & crate::MEMORY_SET {
-                0 => Errno::RequestedPartConfigUnavailable,
-                _ => Errno::InvalidTaskMemory,
+                0 => Errno::ESLURM_REQUESTED_PART_CONFIG_UNAVAILABLE,
+                _ => Errno::ESLURM_INVALID_TASK_MEMORY,
             };
             let text = || format!("the job's memory exceeds MaxMemPerNode of partition {name}");
             return self.request_in(spec, conf).is_none().then(|| Refusal::new(errno, text()));
@@ -152,11 +152,11 @@ impl Cluster {
         match (spec.size.memory, max) {
             (Some(Memory::PerNode(want)), Some(Memory::PerNode(max))) if want > max && max > 0 => {
                 let text = format!("partition {name} allows at most {max} MB per node");
-                Some(Refusal::new(Errno::InvalidTaskMemory, text))
+                Some(Refusal::new(Errno::ESLURM_INVALID_TASK_MEMORY, text))
             }
             (Some(Memory::PerCpu(want)), Some(Memory::PerCpu(max))) if want > max && max > 0 => {
                 let text = format!("partition {name} allows at most {max} MB per CPU");
-                Some(Refusal::new(Errno::InvalidTaskMemory, text))
+                Some(Refusal::new(Errno::ESLURM_INVALID_TASK_MEMORY, text))
             }
             _ => None,
         }

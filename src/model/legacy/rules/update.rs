@@ -34,7 +34,7 @@ pub(crate) fn update_job(
     let is_timed = changes.time_limit.is_some() || changes.end.is_some();
     let limit = spec.time_limit.filter(|limit| is_timed && *limit != job.time_limit);
     if limit.is_some_and(|limit| !by.privileged && !cluster.may_set_time_limit(job, limit)) {
-        return Err(Errno::AccessDenied.into());
+        return Err(Errno::ESLURM_ACCESS_DENIED.into());
     }
     cluster.store_update(cx.at, id, by, &changes, spec)?;
     if changes.dependency.is_some() {
@@ -76,33 +76,33 @@ impl Cluster {
         changes: &JobChanges,
     ) -> Result<(), Refusal> {
         if job.is_cron() {
-            return Err(Refusal::from(Errno::CannotModifyCronJob));
+            return Err(Refusal::from(Errno::ESLURM_CANNOT_MODIFY_CRON_JOB));
         }
         if job.is_finished() && !changes_comments_only(changes) {
-            return Err(Refusal::from(Errno::JobFinished));
+            return Err(Refusal::from(Errno::ESLURM_JOB_FINISHED));
         }
         if job.base != JobBase::Pending && changes_request(changes) {
-            return Err(Refusal::from(Errno::JobNotPending));
+            return Err(Refusal::from(Errno::ESLURM_JOB_NOT_PENDING));
         }
         if changes.end.is_some() && job.base != JobBase::Running {
-            return Err(Refusal::from(Errno::JobNotRunning));
+            return Err(Refusal::from(Errno::ESLURM_JOB_NOT_RUNNING));
         }
         let names = changes.nodes_required.iter().chain(&changes.nodes_excluded).flatten();
         self.check_nodes_exist(names)?;
         if changes.nodes.is_some_and(|(least, _)| least == 0) {
-            return Err(Refusal::from(Errno::InvalidNodeCount));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_NODE_COUNT));
         }
         if changes.tasks == Some(0) {
-            return Err(Refusal::from(Errno::BadTaskCount));
+            return Err(Refusal::from(Errno::ESLURM_BAD_TASK_COUNT));
         }
         if changes.time_limit == Some(Limit::Max(0)) {
-            return Err(Refusal::from(Errno::InvalidTimeLimit));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_TIME_LIMIT));
         }
         if !by.privileged {
             check_rights(job, changes)?;
         }
         if changes.deadline.is_some_and(|deadline| deadline < at) {
-            return Err(Refusal::from(Errno::InvalidTimeValue));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_TIME_VALUE));
         }
         self.check_priority(at, job, by, changes.priority)
     }
@@ -125,30 +125,30 @@ impl Cluster {
         change: Option<PriorityChange>,
     ) -> Result<(), Refusal> {
         if change.is_some() && job.base.is_terminal() {
-            return Err(Refusal::from(Errno::JobFinished));
+            return Err(Refusal::from(Errno::ESLURM_JOB_FINISHED));
         }
         match change {
             None | Some(PriorityChange::Hold { .. }) => Ok(()),
             Some(PriorityChange::Release) => {
                 if job.hold == Hold::Admin && !by.privileged {
-                    return Err(Refusal::from(Errno::AccessDenied));
+                    return Err(Refusal::from(Errno::ESLURM_ACCESS_DENIED));
                 }
                 let exists = |name| self.partitions.contains_key(name);
                 if let Some(gone) = job.partitions.iter().find(|name| !exists(*name)) {
                     let text = format!("partition {gone} was removed");
-                    return Err(Refusal::new(Errno::InvalidPartitionName, text));
+                    return Err(Refusal::new(Errno::ESLURM_INVALID_PARTITION_NAME, text));
                 }
                 Ok(())
             }
             Some(PriorityChange::Set(priority)) => {
                 if job.hold != Hold::None {
-                    return Err(Refusal::from(Errno::JobHeld));
+                    return Err(Refusal::from(Errno::ESLURM_JOB_HELD));
                 }
                 let present = || crate::PriorityCalculator::new(self, at).priority(job);
                 if by.privileged || priority > 0 && priority <= present() {
                     return Ok(());
                 }
-                Err(Refusal::from(Errno::AccessDenied))
+                Err(Refusal::from(Errno::ESLURM_ACCESS_DENIED))
             }
         }
     }
@@ -163,7 +163,7 @@ fn check_rights(job: &Job, changes: &JobChanges) -> Result<(), Refusal> {
         || changes.core_spec.is_some()
         || changes.reboot == Some(true);
     if raised || reserved {
-        return Err(Refusal::from(Errno::AccessDenied));
+        return Err(Refusal::from(Errno::ESLURM_ACCESS_DENIED));
     }
     Ok(())
 }

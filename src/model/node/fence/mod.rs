@@ -54,7 +54,7 @@ impl Cluster {
     /// Nodes that have yet to confirm the end of an attempt.
     pub fn nodes_unconfirmed(&self) -> impl Iterator<Item = &Node> {
         let ending = self.index.ending.iter().flat_map(|id| ending_nodes(&self.jobs[id]));
-        let names: BTreeSet<&NodeName> = ending.chain(&self.index.orphaned).collect();
+        let names: BTreeSet<&NodeName> = ending.chain(self.index.orphaned.iter()).collect();
         names.into_iter().filter_map(|name| self.nodes.get(name))
     }
 
@@ -203,7 +203,7 @@ impl Cluster {
             "job {} may still run on {node}; it can be requeued once that node responds or is fenced",
             job.id
         );
-        Err(Refusal::new(Errno::TransitionStateNoUpdate, text))
+        Err(Refusal::new(Errno::ESLURM_TRANSITION_STATE_NO_UPDATE, text))
     }
 }
 

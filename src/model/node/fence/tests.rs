@@ -113,7 +113,7 @@ fn a_cancelled_job_ends_but_is_not_requeued_until_its_attempt_is_dead() {
         let refused = fixture.requeues(job);
         assert!(matches!(
             refused,
-            Reply::Refused(Refusal { errno: Errno::TransitionStateNoUpdate, .. })
+            Reply::Refused(Refusal { errno: Errno::ESLURM_TRANSITION_STATE_NO_UPDATE, .. })
         ));
         confirm(&mut fixture, job);
         assert_eq!(fixture.requeues(job), Reply::Done);

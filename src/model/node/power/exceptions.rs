@@ -57,7 +57,10 @@ impl Cluster {
             ExceptionChange::Remove(text) => combined(kind, current, text, false)?,
         };
         if text.len() > TEXT_MAX {
-            return Err(Refusal::new(Errno::NotSupported, format!("{} is too long", kind.key())));
+            return Err(Refusal::new(
+                Errno::ESLURM_NOT_SUPPORTED,
+                format!("{} is too long", kind.key()),
+            ));
         }
         if kind == Overridable::SuspendExcNodes {
             let lists = groups(&text).map(|group| group.split(':').next().unwrap_or(group));
@@ -79,7 +82,9 @@ impl Cluster {
 
 fn hosts(text: &str) -> Result<Hostlist, Refusal> {
     let list = Hostlist::parse(text).ok().filter(|list| list.len() <= NODES_MAX);
-    list.ok_or_else(|| Refusal::new(Errno::InvalidNodeName, "invalid or too long list of nodes"))
+    list.ok_or_else(|| {
+        Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, "invalid or too long list of nodes")
+    })
 }
 
 /// Adds the entries of `other` to a list, or removes them.
@@ -87,7 +92,7 @@ fn combined(kind: Overridable, current: &str, other: &str, adds: bool) -> Result
     let is_of_nodes = kind == Overridable::SuspendExcNodes;
     if is_of_nodes && (current.contains(':') || other.contains(':')) {
         let text = "a list with counts can only be replaced, with SuspendExcNodes=";
-        return Err(Refusal::new(Errno::InvalidNodeName, text));
+        return Err(Refusal::new(Errno::ESLURM_INVALID_NODE_NAME, text));
     }
     let entries = |text: &str| -> Result<Vec<String>, Refusal> {
         let words = text.split(',').filter(|word| !word.is_empty());

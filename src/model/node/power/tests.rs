@@ -64,7 +64,7 @@ fn a_node_restarts_when_its_jobs_have_ended_and_returns_with_a_new_boot() {
     assert_eq!(state(&fixture, "n1"), (5, 1 << 12));
     assert_eq!(
         reboots(&mut fixture, "n1", false, None),
-        Reply::Refused(Errno::InvalidNodeState.into())
+        Reply::Refused(Errno::ESLURM_INVALID_NODE_STATE.into())
     );
     assert_eq!(apply_due(&mut fixture), [""; 0]);
     fixture.ends(job, "n1", 0);
@@ -91,7 +91,7 @@ fn a_reboot_as_soon_as_possible_keeps_new_jobs_off_and_can_be_cancelled() {
     assert_eq!(state(&fixture, "n1"), (5, 1 << 12 | 1 << 5));
     assert_eq!(fixture.operator("n1", NodeStateChange::RebootCancel), Reply::Done);
     assert_eq!(state(&fixture, "n1"), (5, 0));
-    let refused = Reply::Refused(Errno::InvalidNodeState.into());
+    let refused = Reply::Refused(Errno::ESLURM_INVALID_NODE_STATE.into());
     assert_eq!(fixture.operator("n1", NodeStateChange::RebootCancel), refused);
 }
 
@@ -112,7 +112,7 @@ fn a_node_that_does_not_return_is_down() {
     apply_due(&mut fixture);
     fixture.passes(60);
     assert_eq!(apply_due(&mut fixture), [""; 0]);
-    let refused = Reply::Refused(Errno::InvalidNodeState.into());
+    let refused = Reply::Refused(Errno::ESLURM_INVALID_NODE_STATE.into());
     assert_eq!(fixture.operator("n1", NodeStateChange::RebootCancel), refused);
     fixture.passes(1);
     assert_eq!(apply_due(&mut fixture), ["Late n1"]);
@@ -391,7 +391,7 @@ fn idle_does_not_end_a_reboot() {
     reboots(&mut fixture, "n1", false, None);
     assert_eq!(fixture.operator("n1", NodeStateChange::Idle), Reply::Done);
     assert_eq!(apply_due(&mut fixture), ["Reboot n1"]);
-    let refused = Reply::Refused(Errno::InvalidNodeState.into());
+    let refused = Reply::Refused(Errno::ESLURM_INVALID_NODE_STATE.into());
     assert_eq!(fixture.operator("n1", NodeStateChange::Idle), refused);
 }
 

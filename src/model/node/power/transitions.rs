@@ -24,7 +24,7 @@ impl Cluster {
         if !saves && self.index.powered.is_empty() {
             return due;
         }
-        for name in &self.index.powered {
+        for name in self.index.powered.iter() {
             if let Some(step) = self.power_step(&self.nodes[name], now) {
                 due.entry(step).or_default().push(name.clone());
             }
@@ -264,7 +264,7 @@ impl Cluster {
         let at = cx.at;
         let node = self.find_node(name)?;
         if self.refuses_reboot(node) || node.base == NodeBase::Future || node.removed {
-            return Err(Refusal::from(Errno::InvalidNodeState));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_NODE_STATE));
         }
         self.change_node(cx, name, |node| {
             node.flags.set(NodeFlags::REBOOT_REQUESTED, true);
@@ -299,7 +299,7 @@ impl Cluster {
     pub(crate) fn power_orders(&self) -> Vec<Order> {
         let mut due: BTreeMap<(PowerProgram, Time, Option<&NodeName>), Vec<NodeName>> =
             BTreeMap::new();
-        for name in &self.index.powered {
+        for name in self.index.powered.iter() {
             let Some((program, since)) = self.nodes[name].power_program_due() else { continue };
             // Each node runs its own RebootProgram.
             let alone = (program == PowerProgram::Reboot).then_some(name);

@@ -133,7 +133,7 @@ fn steps_divide_the_cores_of_their_job() {
     };
     assert_eq!(step(1), Ok(vec![0]));
     assert_eq!(step(3), Ok(vec![1, 2]));
-    assert_eq!(step(1), Err(Errno::NodesBusy), "a thread is left, and no core");
+    assert_eq!(step(1), Err(Errno::ESLURM_NODES_BUSY), "a thread is left, and no core");
 }
 
 const TWO_BY_FOUR: CoreMap = CoreMap { sockets: 2, per_socket: 4, cpus_per_core: 1 };

@@ -74,7 +74,7 @@ impl Cluster {
         if self.version() < crate::CLUSTER_VERSION_LIMITS {
             crate::legacy::rules::check_license_names(text)?;
         }
-        let refuse = |text: String| Err(Refusal::new(Errno::InvalidLicenses, text));
+        let refuse = |text: String| Err(Refusal::new(Errno::ESLURM_INVALID_LICENSES, text));
         let Some(list) = LicenseList::parse(text) else {
             return refuse(format!("{text} is not a list of licenses"));
         };
@@ -117,7 +117,7 @@ impl Cluster {
         }
         self.check_licenses(&spec)?;
         if !by.privileged && spec.requests.licenses.is_some() {
-            return Err(Refusal::from(Errno::AccessDenied));
+            return Err(Refusal::from(Errno::ESLURM_ACCESS_DENIED));
         }
         let free = |name: &str| self.licenses().find(|one| one.name == name);
         let held = choose(&spec, |name| free(name).map(|one| self.free_licenses(one)));

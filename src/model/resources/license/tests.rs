@@ -37,7 +37,11 @@ fn used(fixture: &Fixture) -> Vec<String> {
 fn invalid_requests_are_refused() {
     let mut fixture = fixture();
     for bad in ["c", "a:4", "a:1 b:1", "a|b,a", "b:2"] {
-        assert_eq!(asks(&mut fixture, bad).unwrap_err().errno, Errno::InvalidLicenses, "{bad}");
+        assert_eq!(
+            asks(&mut fixture, bad).unwrap_err().errno,
+            Errno::ESLURM_INVALID_LICENSES,
+            "{bad}"
+        );
     }
     for good in ["a", "a:3,b", "a:3|b", "a:0"] {
         assert!(asks(&mut fixture, good).is_ok(), "{good}");
@@ -97,7 +101,7 @@ fn jobs_keep_licenses_when_the_count_is_reduced() {
     let next = fixture.submits();
     assert_eq!(
         fixture.updates(next, ROOT, more),
-        Reply::Refused(Refusal::new(Errno::InvalidLicenses, "unknown license a",))
+        Reply::Refused(Refusal::new(Errno::ESLURM_INVALID_LICENSES, "unknown license a",))
     );
 }
 
@@ -108,5 +112,5 @@ fn reduced_count_holds_the_jobs_that_exceed_it() {
     fixture.configure(with_licenses(&[("a", 2)]));
     let jobs = jobs.map(|id| fixture.cluster.job(id).unwrap());
     assert_eq!(jobs.map(|job| job.hold == crate::Hold::Admin), [false, true, true]);
-    assert_eq!(jobs[1].reason_text, "License request 'a:3' is no longer valid, holding job");
+    assert_eq!(&*jobs[1].reason_text, "License request 'a:3' is no longer valid, holding job");
 }

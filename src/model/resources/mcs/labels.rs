@@ -43,11 +43,11 @@ impl Cluster {
             McsLabels::Group(groups) => group(groups),
         };
         if requested.is_some() && own != requested {
-            return Err(Refusal::from(Errno::InvalidMcsLabel));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_MCS_LABEL));
         }
         let needed = rules.enforced || apart;
         if needed && own.is_none() && matches!(rules.labels, McsLabels::Group(_)) {
-            return Err(Refusal::from(Errno::InvalidMcsLabel));
+            return Err(Refusal::from(Errno::ESLURM_INVALID_MCS_LABEL));
         }
         spec.requests.mcs_label = own.filter(|_| requested.is_some() || needed);
         if rules.select == McsSelect::Never && spec.requests.mcs_label.is_some() {

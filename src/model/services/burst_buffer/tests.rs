@@ -91,7 +91,7 @@ fn failure_holds_the_job_and_cancel_tears_down() {
     let late = BurstAct::Done { turn: 0, error: None, environment: Vec::new() };
     assert_eq!(acts(&mut fixture, job, late), Reply::Stale);
     done(&mut fixture, job, Some("no disk"));
-    assert_eq!(fixture.job(job).reason_text, "no disk");
+    assert_eq!(&*fixture.job(job).reason_text, "no disk");
     assert_eq!((stage(&fixture, job), fixture.job(job).hold), (BurstStage::In, Hold::Admin));
     assert_eq!(fixture.orders(), Vec::<String>::new(), "what is there is kept");
     assert_eq!(fixture.cluster.bursts_to_begin(fixture.now), Vec::new());

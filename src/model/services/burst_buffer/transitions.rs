@@ -150,7 +150,7 @@ impl Cluster {
                 hold_for(job, Reason::BurstBufferOperation, text);
             } else {
                 job.reason = Reason::BurstBufferOperation;
-                job.reason_text = text.to_owned();
+                job.reason_text = text.into();
             }
         });
         if next == BurstStage::Over {

@@ -64,7 +64,7 @@ fn a_job_of_a_crontab_runs_again_until_its_line_is_gone() {
     assert_eq!((again.reason, again.hold), (Reason::BeginTime, Hold::None));
     let changes = crate::JobChanges { nice: Some(3), ..crate::JobChanges::default() };
     let refused = fixture.updates(id, ALICE, changes);
-    assert_eq!(refused, Reply::Refused(Refusal::from(Errno::CannotModifyCronJob)));
+    assert_eq!(refused, Reply::Refused(Refusal::from(Errno::ESLURM_CANNOT_MODIFY_CRON_JOB)));
     let reply = sets(&mut fixture, Some("b"), vec![each_minute()]);
     assert!(matches!(reply, Reply::Crontab { .. }), "{reply:?}");
     assert_eq!(fixture.state(id), "Cancelled");
@@ -80,7 +80,7 @@ fn a_cancelled_job_disables_its_lines_and_a_bad_one_leaves_all_as_it_was() {
     let bad = job_spec! { partitions: vec!["none".into()], ..each_minute() };
     let reply = sets(&mut fixture, Some("b"), vec![each_minute(), bad]);
     let Reply::CrontabRefused { lines, refusal } = reply else { panic!("{reply:?}") };
-    assert_eq!((lines, refusal.errno), ((3, 4), Errno::InvalidPartitionName));
+    assert_eq!((lines, refusal.errno), ((3, 4), Errno::ESLURM_INVALID_PARTITION_NAME));
     assert_eq!(fixture.cluster.crontab(ALICE.uid).unwrap().text, "a");
     fixture.cancels(jobs[0], ALICE);
     assert_eq!(fixture.state(jobs[0]), "Cancelled");

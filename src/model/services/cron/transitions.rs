@@ -32,7 +32,7 @@ impl Cluster {
         let refuse = |lines: (u32, u32), refusal: Refusal| Reply::CrontabRefused { lines, refusal };
         if specs.len() > JOBS_MAX {
             let text = format!("a crontab may have at most {JOBS_MAX} jobs");
-            return Ok(refuse((0, 0), Refusal::new(Errno::MaxJobCount, text)));
+            return Ok(refuse((0, 0), Refusal::new(Errno::ESLURM_MAX_JOB_COUNT, text)));
         }
         if let Err(refusal) = self.check_max_job_count(specs.len() as u64) {
             return Ok(refuse((0, 0), refusal));
@@ -74,7 +74,7 @@ impl Cluster {
     ) -> Result<(JobSpec, Vec<crate::PartitionName>, Option<crate::Dependencies>), Refusal> {
         let begin = spec.cron.as_ref().and_then(|cron| cron.next(at, &self.settings.zone));
         let text = "the schedule never matches a date";
-        let begin = begin.ok_or_else(|| Refusal::new(Errno::InvalidTimeValue, text))?;
+        let begin = begin.ok_or_else(|| Refusal::new(Errno::ESLURM_INVALID_TIME_VALUE, text))?;
         let mut spec = job_spec! { begin: Some(begin), requeue: Some(true), ..spec.clone() };
         spec.requests.bitflags |= CRON_JOB;
         self.resolve_component(at, &spec)
@@ -98,7 +98,7 @@ impl Cluster {
         let job = &self.jobs[&id];
         let Some(cron) = job.spec.cron.as_ref().filter(|_| job.is_cron()) else { return Ok(()) };
         if self.settings.cron_cancel_explicit && flags & KILL_CRON == 0 {
-            return Err(Refusal::from(Errno::CannotCancelCronJob));
+            return Err(Refusal::from(Errno::ESLURM_CANNOT_CANCEL_CRON_JOB));
         }
         if let Some(crontab) = self.crontabs.get_mut(&job.spec.uid) {
             crontab.disabled.push(cron.lines);

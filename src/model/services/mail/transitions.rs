@@ -17,7 +17,7 @@ impl Cluster {
 
     /// The earliest time limit threshold of any job.
     pub fn mark_next(&self) -> Option<Time> {
-        self.index.marks.get_min().map(|(at, _)| *at)
+        self.index.marks.first().map(|(at, _)| *at)
     }
 
     pub(crate) fn mark_passed(&mut self, at: Time, id: JobId, attempt: AttemptId) -> Reply {

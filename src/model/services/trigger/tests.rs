@@ -48,7 +48,7 @@ fn node_failures_are_batched_and_reported_once() {
     let down = on_event(Watched::Nodes(Vec::new()), on::DOWN, 0);
     assert_eq!(acts(&mut fixture, TriggerAct::Set(down.clone())), Reply::Done);
     let again = acts(&mut fixture, TriggerAct::Set(down.clone()));
-    assert_eq!(again, Reply::Refused(Refusal::from(Errno::TriggerDup)));
+    assert_eq!(again, Reply::Refused(Refusal::from(Errno::ESLURM_TRIGGER_DUP)));
     fixture.times_out("n1");
     fixture.passes(1);
     fixture.operator("n3", NodeStateChange::Down);
@@ -106,7 +106,7 @@ fn a_job_is_watched_until_it_is_over() {
     assert_eq!(run_due(&mut fixture), [TriggerArgument::Job(job)]);
     assert_eq!(fixture.cluster.triggers().count(), 0);
     let late = acts(&mut fixture, TriggerAct::Set(on_event(Watched::Job(job), on::FINI, 0)));
-    assert_eq!(late, Reply::Refused(Refusal::from(Errno::AlreadyDone)));
+    assert_eq!(late, Reply::Refused(Refusal::from(Errno::ESLURM_ALREADY_DONE)));
 }
 
 #[test]
@@ -181,9 +181,9 @@ fn triggers_are_cleared_by_their_owner_and_root() {
     let clear = |by: Actor| TriggerAct::Clear { by, id: Some(1), job: None, uid: None };
     let other = Actor { uid: 7, privileged: false };
     let denied = acts(&mut fixture, clear(other));
-    assert_eq!(denied, Reply::Refused(Refusal::from(Errno::AccessDenied)));
+    assert_eq!(denied, Reply::Refused(Refusal::from(Errno::ESLURM_ACCESS_DENIED)));
     assert_eq!(acts(&mut fixture, clear(ALICE)), Reply::Done);
     let gone = acts(&mut fixture, clear(ROOT));
-    assert_eq!(gone, Reply::Refused(Refusal::from(Errno::NoSuchTrigger)));
+    assert_eq!(gone, Reply::Refused(Refusal::from(Errno::ESRCH)));
     assert_eq!(fixture.cluster.trigger_next(), None);
 }

@@ -139,7 +139,7 @@ impl Cluster {
             Watched::Job(id) => {
                 let job = self.find_job(*id)?;
                 if job.base.is_terminal() {
-                    return Err(Refusal::from(Errno::AlreadyDone));
+                    return Err(Refusal::from(Errno::ESLURM_ALREADY_DONE));
                 }
             }
             Watched::Nodes(names) => {
@@ -151,10 +151,10 @@ impl Cluster {
         }
         let all = &mut *self.triggers;
         if all.standing.values().any(|standing| standing.trigger == *trigger) {
-            return Err(Refusal::from(Errno::TriggerDup));
+            return Err(Refusal::from(Errno::ESLURM_TRIGGER_DUP));
         }
         if all.standing.len() >= TRIGGERS_MAX {
-            return Err(Refusal::from(Errno::TryAgain));
+            return Err(Refusal::from(Errno::EAGAIN));
         }
         all.last += 1;
         let standing = Registration { trigger: trigger.clone(), fires: None, fired: None };
@@ -183,8 +183,8 @@ impl Cluster {
         }
         match (mine.is_empty(), found.is_empty()) {
             (false, _) => Ok(Reply::Done),
-            (true, false) => Err(Refusal::from(Errno::AccessDenied)),
-            (true, true) => Err(Refusal::from(Errno::NoSuchTrigger)),
+            (true, false) => Err(Refusal::from(Errno::ESLURM_ACCESS_DENIED)),
+            (true, true) => Err(Refusal::from(Errno::ESRCH)),
         }
     }
 

@@ -99,7 +99,7 @@ pub fn check_task_count(size: &Size) -> Result<(), Refusal> {
     match size.tasks {
         Some(tasks) if tasks < size.nodes_min => {
             let text = format!("task count {tasks} is below the node count {}", size.nodes_min);
-            Err(Refusal::new(Errno::BadTaskCount, text))
+            Err(Refusal::new(Errno::ESLURM_BAD_TASK_COUNT, text))
         }
         _ => Ok(()),
     }

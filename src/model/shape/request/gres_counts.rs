@@ -46,7 +46,7 @@ fn gpus(list: &[GresRequest], size: &Size) -> u64 {
 }
 
 fn invalid(text: impl Into<String>) -> Refusal {
-    Refusal::new(Errno::InvalidGres, text.into())
+    Refusal::new(Errno::ESLURM_INVALID_GRES, text.into())
 }
 
 fn check_combination(requests: &Requests, list: &[GresRequest]) -> Result<(), Refusal> {
@@ -66,7 +66,7 @@ fn check_combination(requests: &Requests, list: &[GresRequest]) -> Result<(), Re
         let is_typed = |other: &GresRequest| other.name == *name && other.kind.is_some();
         if request.kind.is_none() && has_count(request) && list.iter().any(is_typed) {
             let text = format!("{name} is requested with and without a type");
-            return Err(Refusal::new(Errno::InvalidGresType, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_GRES_TYPE, text));
         }
     }
     Ok(())

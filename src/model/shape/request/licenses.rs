@@ -52,7 +52,7 @@ impl Cluster {
         };
         match named.iter().find(|(name, ..)| name.starts_with(PREFIX) && !is_tracked(name)) {
             Some((name, ..)) => Err(Refusal::new(
-                Errno::InvalidTres,
+                Errno::ESLURM_INVALID_TRES,
                 format!("{name} is not in AccountingStorageTRES"),
             )),
             None => Ok(()),

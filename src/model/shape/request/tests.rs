@@ -113,7 +113,7 @@ fn contradictory_gres_options_are_refused() {
     ] {
         let mut job = unresolved(options);
         let errno = resolve(&job.requests, &mut job.template.size).map_err(|refusal| refusal.errno);
-        assert_eq!(errno, Err(Errno::InvalidGres), "{options}");
+        assert_eq!(errno, Err(Errno::ESLURM_INVALID_GRES), "{options}");
     }
 }
 
@@ -140,7 +140,7 @@ fn max_mem_per_node_refuses_only_with_enforced_limits() {
     assert!(size_in(&fixture, "short", &job("n=4 mem-per-cpu=2000")).is_some());
     assert!(fixture.try_submit(large.clone()).is_ok());
     let refusal = limited_cluster(EnforcePartLimits::All).try_submit(large).unwrap_err();
-    assert_eq!(refusal.errno, Errno::InvalidTaskMemory);
+    assert_eq!(refusal.errno, Errno::ESLURM_INVALID_TASK_MEMORY);
 }
 
 #[test]

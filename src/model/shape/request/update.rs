@@ -15,7 +15,7 @@ impl Cluster {
     /// # Errors
     /// If the new counts contradict each other.
     pub fn updated_request(&self, job: &Job, changes: &JobChanges) -> Result<JobSpec, Refusal> {
-        let partitions = changes.partitions.as_ref().unwrap_or(&job.partitions).clone();
+        let partitions = changes.partitions.as_deref().unwrap_or(&job.partitions).to_vec();
         Ok(job_spec! { partitions, ..self.resolve_update(job, changes)? })
     }
 
@@ -42,7 +42,7 @@ impl Cluster {
             && super::gres_requests(&spec).iter().any(derives_nodes)
         {
             let text = "counts per job and per node need NumNodes";
-            return Err(Refusal::new(Errno::InvalidGres, text));
+            return Err(Refusal::new(Errno::ESLURM_INVALID_GRES, text));
         }
         if follow_counts(&mut spec, changes)? {
             follow_nodes(&mut spec.size, changes);

@@ -33,7 +33,7 @@ pub(super) fn measure(step: Request<'_>) -> Result<Capacity, Errno> {
         (step.memory(), step.job.spec.size.memory)
         && wanted > held
     {
-        return Err(Errno::InvalidTaskMemory);
+        return Err(Errno::ESLURM_INVALID_TASK_MEMORY);
     }
     let nodes = &step.job.nodes;
     let spare_nodes =
@@ -55,8 +55,12 @@ pub(super) fn measure(step: Request<'_>) -> Result<Capacity, Errno> {
             let fits = supply.now >= step.cpus_per_task_min();
             if !fits && spare_nodes == Some(0) {
                 let is_final = supply.ever < step.cpus_per_task_min()
-                    && supply.gres_shortage == Some(Errno::InvalidGres);
-                return Err(if is_final { Errno::InvalidGres } else { Errno::NodesBusy });
+                    && supply.gres_shortage == Some(Errno::ESLURM_INVALID_GRES);
+                return Err(if is_final {
+                    Errno::ESLURM_INVALID_GRES
+                } else {
+                    Errno::ESLURM_NODES_BUSY
+                });
             }
             without_gres += usize::from(supply.gres_shortage.is_some() && supply.ever == 0);
             blocked = blocked.saturating_add(supply.ever.saturating_sub(supply.now));
@@ -67,7 +71,7 @@ pub(super) fn measure(step: Request<'_>) -> Result<Capacity, Errno> {
         all.has_blocked_node |= *usable == 0;
     }
     match spare_nodes {
-        Some(spare) if without_gres > spare => Err(Errno::InvalidGres),
+        Some(spare) if without_gres > spare => Err(Errno::ESLURM_INVALID_GRES),
         _ => Ok(all),
     }
 }
@@ -96,6 +100,6 @@ fn supply(step: Request<'_>, node: &JobNode<'_>, cpus: u32, needs_total: bool) -
     Supply {
         now,
         ever: by_memory(true).min(by_gres(true).unwrap_or(0)),
-        gres_shortage: (now < memory).then(|| gres.err().unwrap_or(Errno::InvalidGres)),
+        gres_shortage: (now < memory).then(|| gres.err().unwrap_or(Errno::ESLURM_INVALID_GRES)),
     }
 }

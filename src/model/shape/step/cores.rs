@@ -30,7 +30,7 @@ pub(super) fn select(
         _ => cpus.div_ceil(per_core),
     };
     if needed > of_job && !overcommits {
-        return Err(Errno::TooManyRequestedCpus);
+        return Err(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS);
     }
     let (per_task, needed) = (needed.div_ceil(tasks).max(1) as usize, needed as usize);
     let mut cores = BitSet::new();
@@ -45,7 +45,11 @@ pub(super) fn select(
     }
     // Jobs from before state format 12 have no record of their cores.
     let suffices = cores.len() == needed || takes_all || node.share.cores.is_empty();
-    if suffices || (overcommits && !cores.is_empty()) { Ok(cores) } else { Err(Errno::NodesBusy) }
+    if suffices || (overcommits && !cores.is_empty()) {
+        Ok(cores)
+    } else {
+        Err(Errno::ESLURM_NODES_BUSY)
+    }
 }
 
 /// The job's cores in order of preference: near all of the step's devices, near any, and the rest

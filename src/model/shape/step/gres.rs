@@ -75,11 +75,11 @@ pub(super) fn cpu_limit(
         let counts = [request.per_node, request.per_socket, request.per_task, missing(request)];
         let least = counts.into_iter().fold(1, u64::max);
         if units < least || has_unknown_type(node, request) {
-            return Err(Errno::InvalidGres);
+            return Err(Errno::ESLURM_INVALID_GRES);
         }
         if has_gres_memory && least.saturating_mul(request.memory_each_mb) > node.memory_mb(overlap)
         {
-            return Err(Errno::InvalidTaskMemory);
+            return Err(Errno::ESLURM_INVALID_TASK_MEMORY);
         }
         let cpus = match (request.cpus_each, request.per_task) {
             (0, 0) => u32::MAX,
@@ -125,7 +125,7 @@ pub(super) fn grant(
             _ => free.clamp(1, *missing),
         };
         if units > free {
-            return Err(Errno::InsufficientGres);
+            return Err(Errno::ESLURM_INSUFFICIENT_GRES);
         }
         *missing = missing.saturating_sub(units);
         grant.held.extend(select(step, node, request, units));

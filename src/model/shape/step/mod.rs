@@ -115,7 +115,7 @@ pub(crate) fn place(
         Placed { parts: parts.collect(), cpus_per_task: Vec::new(), next_node }
     };
     if spec.has(step_flags::INTERACTIVE) {
-        let host = job.batch_host.ok_or(NotPlaced::Refused(Errno::NodeNotAvail))?;
+        let host = job.batch_host.ok_or(NotPlaced::Refused(Errno::ESLURM_NODE_NOT_AVAIL))?;
         return Ok(uncounted(&[host], job.next_node));
     }
     let selection = nodes::select(step).map_err(NotPlaced::Refused)?;
@@ -124,7 +124,7 @@ pub(crate) fn place(
     }
     let most = selection.nodes.len().saturating_mul(job.tasks_per_node_max as usize);
     if selection.tasks as usize > most {
-        return Err(NotPlaced::Refused(Errno::BadTaskCount));
+        return Err(NotPlaced::Refused(Errno::ESLURM_BAD_TASK_COUNT));
     }
     ranks::distribute(step, &selection)
         .and_then(|ranks| share::assign(step, &selection, ranks))

@@ -38,12 +38,12 @@ pub(super) fn select(step: Request<'_>) -> Result<Selection, Errno> {
     let least = spec.nodes_min.map_or(count, |least| least as usize).max(1);
     let most = if spec.nodes_max == 0 { count } else { spec.nodes_max as usize };
     if most < least {
-        return Err(Errno::InvalidNodeCount);
+        return Err(Errno::ESLURM_INVALID_NODE_COUNT);
     }
     flurm_base::work::count(spec.nodes_required.len() + spec.nodes_excluded.len());
     let listed: BTreeSet<&NodeName> = spec.nodes_required.iter().collect();
     if spec.nodes_excluded.iter().any(|name| listed.contains(name)) {
-        return Err(Errno::RequestedNodeConfigUnavailable);
+        return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE);
     }
     let capacity = capacity::measure(step)?;
     let open = (0..count).filter(|at| capacity.cpus[*at] > 0).collect();
@@ -61,7 +61,7 @@ pub(super) fn select(step: Request<'_>) -> Result<Selection, Errno> {
     spec.gres.iter().filter(|it| it.per_job > 0).for_each(|it| search.narrow_to_total(it));
     if let Some(skipped) = spec.relative.map(usize::from) {
         if skipped > count {
-            return Err(Errno::RequestedNodeConfigUnavailable);
+            return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE);
         }
         search.open.retain(|at| *at >= skipped);
         search.found.next_node = 0;
@@ -81,15 +81,19 @@ impl Search<'_> {
     fn take_listed(&mut self, names: &BTreeSet<&NodeName>) -> Result<(), Errno> {
         let is_listed = |at: &usize| names.contains(&self.step.job.nodes[*at].share.node);
         if (0..self.step.job.nodes.len()).filter(is_listed).count() < names.len() {
-            return Err(Errno::RequestedNodeConfigUnavailable);
+            return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE);
         }
         let (listed, others): (Vec<usize>, _) = self.open.iter().copied().partition(is_listed);
         if listed.len() < names.len() {
             let waits = self.capacity.has_blocked_node;
-            return Err(if waits { Errno::NodesBusy } else { Errno::InvalidTaskMemory });
+            return Err(if waits {
+                Errno::ESLURM_NODES_BUSY
+            } else {
+                Errno::ESLURM_INVALID_TASK_MEMORY
+            });
         }
         if listed.len() > self.most {
-            return Err(Errno::RequestedNodeConfigUnavailable);
+            return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE);
         }
         if self.step.distribution().is_arbitrary() {
             self.least = listed.len().max(1);
@@ -134,7 +138,7 @@ impl Search<'_> {
     fn count_tasks(&mut self) -> Result<(), Errno> {
         let pool = if self.step.overlaps() { self.open.clone() } else { self.preferred() };
         if pool.len() < self.least {
-            return Err(Errno::NodesBusy);
+            return Err(Errno::ESLURM_NODES_BUSY);
         }
         let each = self.step.cpus_per_task_min();
         let room = |at: usize| {
@@ -147,7 +151,7 @@ impl Search<'_> {
         tasks.sort_unstable();
         self.found.tasks = sum(tasks.into_iter().rev().take(self.most));
         self.found.cpus = self.found.tasks.saturating_mul(each);
-        if self.found.tasks == 0 { Err(Errno::TooManyRequestedCpus) } else { Ok(()) }
+        if self.found.tasks == 0 { Err(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS) } else { Ok(()) }
     }
 
     /// If the job has the same CPUs on every node, the step's CPUs give its minimum node count.
@@ -161,7 +165,7 @@ impl Search<'_> {
         let of_job = job.spec.size.threads_used().unwrap_or(u32::MAX);
         match self.step.threads_per_core().filter(|threads| *threads < of_job) {
             Some(threads) if threads > first.cpus_per_core() => {
-                return Err(Errno::BadThreadPerCore);
+                return Err(Errno::ESLURM_BAD_THREAD_PER_CORE);
             }
             Some(threads) if threads < first.cpus_per_core() => {
                 cpus = cpus.div_ceil(threads).saturating_mul(first.cpus_per_core());
@@ -172,7 +176,7 @@ impl Search<'_> {
         if self.step.distribution().pack() == Some(true) {
             self.most = self.least;
         }
-        if self.most < self.least { Err(Errno::TooManyRequestedCpus) } else { Ok(()) }
+        if self.most < self.least { Err(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS) } else { Ok(()) }
     }
 
     fn cpus_of(&self, nodes: &[usize]) -> u32 {
@@ -192,7 +196,11 @@ impl Search<'_> {
         let Some(more) = self.choose(self.preferred()).or_else(|| self.choose(self.open.clone()))
         else {
             let is_final = self.most <= have + self.open.len() && self.capacity.blocked_cpus == 0;
-            return Err(if is_final { Errno::TooManyRequestedCpus } else { Errno::NodesBusy });
+            return Err(if is_final {
+                Errno::ESLURM_TOO_MANY_REQUESTED_CPUS
+            } else {
+                Errno::ESLURM_NODES_BUSY
+            });
         };
         self.found.next_node = more.last().map_or(0, |last| self.turn_after(*last)) as u32;
         self.found.nodes.extend(more);
@@ -238,8 +246,10 @@ impl Search<'_> {
         let is_any_down = self.step.job.nodes.iter().any(|node| !node.is_up);
         match missing {
             0 => Ok(()),
-            _ if missing <= self.capacity.blocked_cpus || is_any_down => Err(Errno::NodesBusy),
-            _ => Err(Errno::RequestedNodeConfigUnavailable),
+            _ if missing <= self.capacity.blocked_cpus || is_any_down => {
+                Err(Errno::ESLURM_NODES_BUSY)
+            }
+            _ => Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE),
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::{Errno, GresRequest, Memory};
 pub(super) fn distribute(step: Request<'_>, selection: &Selection) -> Result<Vec<Vec<u32>>, Errno> {
     let nodes: Vec<&JobNode<'_>> = selection.nodes.iter().map(|at| &step.job.nodes[*at]).collect();
     let has_memory = matches!(step.spec.memory, Some(Memory::PerNode(1..) | Memory::PerCpu(1..)));
-    let failure = if has_memory { Errno::InvalidTaskMemory } else { Errno::Unspecified };
+    let failure = if has_memory { Errno::ESLURM_INVALID_TASK_MEMORY } else { Errno::SLURM_ERROR };
     let room: Option<Vec<_>> = (0..nodes.len()).map(|at| room(step, &nodes, at)).collect();
     let mut layout = Layout::new(selection.tasks, step.distribution(), room.ok_or(failure)?);
     layout.plane_size = step.options.plane_size;

@@ -30,11 +30,11 @@ impl Cluster {
         }
         let threads = options.threads_per_core.map(u32::from).zip(job.spec.size.threads_used());
         if threads.is_some_and(|(of_step, of_job)| of_step > of_job) {
-            return Err(Errno::BadThreadPerCore.into());
+            return Err(Errno::ESLURM_BAD_THREAD_PER_CORE.into());
         }
         spec.distribution = spec.effective_distribution();
         if !Distribution::from_bits(spec.distribution).is_valid() {
-            return Err(Errno::BadDist.into());
+            return Err(Errno::ESLURM_BAD_DIST.into());
         }
         if spec.has(step_flags::OVERCOMMIT) {
             spec.cpus = 0;
@@ -115,11 +115,12 @@ fn parse(requested: &AskedTres, types: &[String]) -> Result<Vec<GresRequest>, Re
     let mut requests = Vec::new();
     for (list, set) in lists {
         let list = entries(list).filter(|entry| is_gres(entry)).collect::<Vec<_>>().join(",");
-        let read = GresPart::read(&list).map_err(|it| Refusal::new(Errno::InvalidTres, it.0))?;
+        let read =
+            GresPart::read(&list).map_err(|it| Refusal::new(Errno::ESLURM_INVALID_TRES, it.0))?;
         for entry in read.into_iter().filter(|entry| entry.count > 0) {
             if !types.contains(&entry.name) {
                 let text = format!("{} is not among GresTypes", entry.name);
-                return Err(Refusal::new(Errno::InvalidTres, text));
+                return Err(Refusal::new(Errno::ESLURM_INVALID_TRES, text));
             }
             set(request_for(&mut requests, entry.name, entry.kind), entry.count);
         }
@@ -144,12 +145,12 @@ fn size_by_gpus(spec: &mut StepSpec, tasks_per_gpu: Option<u32>) -> Result<(), R
     };
     let mut gpus = sum(spec.gres.iter().filter(|it| it.name == GPU).map(total));
     match tasks_per_gpu {
-        Some(_) if gpus == 0 && spec.tasks == 0 => return Err(Errno::Unspecified.into()),
+        Some(_) if gpus == 0 && spec.tasks == 0 => return Err(Errno::SLURM_ERROR.into()),
         Some(each) if gpus == 0 => {
             if !spec.tasks.is_multiple_of(each) {
                 let text =
                     format!("task count {tasks} is not a multiple of --ntasks-per-gpu={each}");
-                return Err(Refusal::new(Errno::InvalidGres, text));
+                return Err(Refusal::new(Errno::ESLURM_INVALID_GRES, text));
             }
             gpus = spec.tasks / each;
             let request = request_for(&mut spec.gres, GPU.to_owned(), None);
@@ -165,7 +166,10 @@ fn size_by_gpus(spec: &mut StepSpec, tasks_per_gpu: Option<u32>) -> Result<(), R
     let cpus_per_gpu = spec.gres.iter().map(|it| it.cpus_each).max().unwrap_or(0);
     if cpus_per_gpu > 0 && spec.cpus > 0 {
         if gpus == 0 {
-            return Err(Refusal::new(Errno::InvalidGres, "--cpus-per-gpu requires a GPU count"));
+            return Err(Refusal::new(
+                Errno::ESLURM_INVALID_GRES,
+                "--cpus-per-gpu requires a GPU count",
+            ));
         }
         spec.cpus = gpus.saturating_mul(cpus_per_gpu);
     }
@@ -179,7 +183,7 @@ fn merge_untyped(requests: &mut Vec<GresRequest>) -> Result<(), Refusal> {
     let is_generic = |it: &mut GresRequest| it.kind.is_none() && typed.contains(&it.name);
     for generic in requests.extract_if(.., is_generic).collect::<Vec<_>>() {
         if !generic.names_no_number() {
-            return Err(Errno::InvalidGresType.into());
+            return Err(Errno::ESLURM_INVALID_GRES_TYPE.into());
         }
         for request in requests.iter_mut().filter(|it| it.name == generic.name) {
             request.cpus_each = request.cpus_each.max(generic.cpus_each);

@@ -28,7 +28,7 @@ pub(super) fn assign(
     ranks: Vec<Vec<u32>>,
 ) -> Result<Placed, Errno> {
     if ranks.iter().any(Vec::is_empty) {
-        return Err(Errno::BadTaskCount);
+        return Err(Errno::ESLURM_BAD_TASK_COUNT);
     }
     let nodes = || selection.nodes.iter().map(|at| &step.job.nodes[*at]);
     let mut missing: Vec<u64> = step.spec.gres.iter().map(|request| request.per_job).collect();

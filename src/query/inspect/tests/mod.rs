@@ -61,7 +61,7 @@ fn spec(uid: u32, name: &str, cpus: u32, minutes: u32) -> JobSpec {
         user_name: Some(user_name(uid)),
         account: Some(if uid == ALICE { "arts" } else { "science" }.to_owned()),
         batch: Some(Batch { script, environment, ..Batch::default() }.into()),
-        submit_line: Some("sbatch --export=TOKEN=SECRET".to_owned()),
+        submit_line: Some("sbatch --export=TOKEN=SECRET".into()),
         size: Size { cpus_min: cpus, tasks: Some(cpus), memory, ..Size::default() },
         time_limit: Some(Limit::Max(minutes)),
         ..JobSpec::default()

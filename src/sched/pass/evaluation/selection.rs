@@ -116,10 +116,12 @@ impl<'p> Evaluator<'p, '_> {
         let errno = self
             .cluster
             .access_error(spec, conf, spec.uid)
-            .filter(|it| !is_qos_only || *it == Errno::InvalidQos)?;
+            .filter(|it| !is_qos_only || *it == Errno::ESLURM_INVALID_QOS)?;
         match errno {
-            Errno::InvalidQos => self.jobs[entry.job].set(Reason::QosNotAllowed),
-            Errno::MissingPartitionGroup => self.jobs[entry.job].set(Reason::AccountNotAllowed),
+            Errno::ESLURM_INVALID_QOS => self.jobs[entry.job].set(Reason::QosNotAllowed),
+            Errno::ESLURM_JOB_MISSING_REQUIRED_PARTITION_GROUP => {
+                self.jobs[entry.job].set(Reason::AccountNotAllowed)
+            }
             _ if self.cluster.unknown_users().contains(&spec.uid) => {
                 self.jobs[entry.job].set(Reason::AccountNotAllowed);
             }

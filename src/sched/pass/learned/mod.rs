@@ -37,7 +37,7 @@ impl Policy {
             Some(cluster.job(job)?.eligible? + allowance)
         });
         match flurm_base::planted::is("sched_trusts_every_prediction") {
-            true => Time(i64::MAX),
+            true => Time::MAX,
             false => limit.unwrap_or(now),
         }
     }

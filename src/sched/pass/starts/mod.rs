@@ -132,7 +132,7 @@ impl<'a> Pass<'a> {
         steps.clear();
         nodes.retain(|at| !self.nodes[*at].is_full(1));
         for at in nodes {
-            let until = self.backfill.as_ref().map_or(Time(i64::MAX), |it| it.open_until(*at));
+            let until = self.backfill.as_ref().map_or(Time::MAX, |it| it.open_until(*at));
             let cpus = u64::from(self.nodes[*at].cpus_free(1) + self.nodes[*at].cpus_kept);
             match steps.last_mut().filter(|(last, _)| *last == until) {
                 Some((_, sum)) => *sum += cpus,

@@ -83,7 +83,7 @@ fn variant_name(operation: &Operation) -> String {
 
 fn effects(applied: &Applied) -> String {
     match &applied.reply {
-        Reply::Refused(refusal) => return format!("refused: {:?}", refusal.errno),
+        Reply::Refused(refusal) => return format!("refused: {}", refusal.errno),
         Reply::Stale => return String::from("stale"),
         _ => {}
     }

@@ -69,7 +69,7 @@ impl State {
         let Some(snapshot) = archive.snapshot.as_ref().filter(|snapshot| snapshot.index == start)
         else {
             let (cluster, events) = (Cluster::default(), EventLog::default());
-            return Ok(Self { cluster, now: Time(0), events, index: None });
+            return Ok(Self { cluster, now: Time::EPOCH, events, index: None });
         };
         let cluster = restore(&snapshot.data)?;
         // A snapshot has no time of its own.
@@ -78,7 +78,7 @@ impl State {
         let of_jobs = cluster.jobs().map(|job| job.end.max(job.start).max(Some(job.submit)));
         let of_nodes = cluster.nodes().map(|node| node.registered);
         let now = logged.or_else(|| of_jobs.chain(of_nodes).flatten().max());
-        Ok(Self::of(cluster, now.unwrap_or(Time(0)), Some(start)))
+        Ok(Self::of(cluster, now.unwrap_or(Time::EPOCH), Some(start)))
     }
 
     /// Applies the entries up to `index`, and passes the result of each command to `observe`. After

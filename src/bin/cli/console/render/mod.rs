@@ -34,7 +34,7 @@ pub(super) fn reply(reply: &Reply, now: Time) -> String {
 }
 
 fn time(secs: i64) -> String {
-    time_text(Time(secs.saturating_mul(1_000_000)))
+    time_text(Time::from_micros(secs.saturating_mul(1_000_000)))
 }
 
 fn optional_time(secs: Option<i64>) -> String {

@@ -249,8 +249,8 @@ async fn probe(client: Option<&Client<Tokio>>, daemon: &Endpoint, ip: IpAddr) ->
 
 /// The daemon reads its clock between the request and the reply, so latency never counts as skew.
 async fn skew_us(client: &Client<Tokio>, daemon: &Endpoint) -> Option<i64> {
-    let sent = SystemClock.wall().0;
+    let sent = SystemClock.wall().micros();
     let theirs: i64 = client.call(daemon, &Request::Clock, REPLY_MAX).await.ok()?;
-    let received = SystemClock.wall().0.max(sent);
+    let received = SystemClock.wall().micros().max(sent);
     Some(theirs.saturating_sub(theirs.clamp(sent, received)))
 }

@@ -299,7 +299,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let commands =
-            commands(Time(0), starts, Vec::new(), &[(JobId(1), Reason::Priority); 1_500]);
+            commands(Time::EPOCH, starts, Vec::new(), &[(JobId(1), Reason::Priority); 1_500]);
         assert_eq!(
             commands.iter().map(size).collect::<Vec<_>>(),
             [(256, 0), (44, 1_000), (0, 500)]
@@ -311,7 +311,7 @@ mod tests {
         let publish = |now, published: &StartEstimates| {
             conclude(&Cluster::default(), now, FullPass::default(), published, true).estimates
         };
-        let first = publish(Time(1), &StartEstimates::default()).unwrap();
-        assert_eq!(publish(Time(2), &first), None);
+        let first = publish(Time::from_micros(1), &StartEstimates::default()).unwrap();
+        assert_eq!(publish(Time::from_micros(2), &first), None);
     }
 }

@@ -127,7 +127,7 @@ pub(super) async fn before_verification<'a, E: Env>(
     slot.map_err(|throttle| match throttle {
         Throttle::QueueTimeout => {
             let text = "the controller could not verify the credential in time";
-            unavailable(controller, text.to_owned()).message()
+            unavailable(controller, text.to_owned()).into()
         }
         Throttle::QueueFull | Throttle::RateLimit => back_off(release),
     })

@@ -8,8 +8,8 @@ use std::time::Duration;
 use flurm_base::knob::Knob;
 pub(crate) use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{JobId, Span};
-use flurm_ctld::{Refused, ViewContext};
-use flurm_model::{Actor, Cluster, JobBase, Operation, Reason};
+use flurm_ctld::ViewContext;
+use flurm_model::{Actor, Cluster, JobBase, Operation, Reason, Refusal};
 use flurm_rt::{AsyncRuntime, Clock, Env, Select2};
 use flurm_wire::records::{SbcastAnswer, SbcastBody};
 use flurm_wire::{Errno, Message, Release};
@@ -165,7 +165,7 @@ pub(crate) async fn sign_sbcast<E: Env>(
         }),
         Err(text) => {
             tracing::error!(target: ALLOCATION, job = job_id, "could not sign a credential for sbcast: {text}");
-            Refused::because(Errno::ESLURM_NOT_SUPPORTED.0, text.to_string()).message()
+            Refusal::new(Errno::ESLURM_NOT_SUPPORTED, text.to_string()).into()
         }
     }
 }

@@ -3,7 +3,6 @@
 use flurm_base::knob::Knob;
 pub(crate) use flurm_base::slurm::signal::SIGKILL;
 use flurm_base::{JobId, Span};
-use flurm_ctld::Refused;
 use flurm_model::{Cluster, Command, Operation};
 use flurm_rt::{Clock, Env};
 use flurm_wire::messages::JobStepKill;
@@ -21,9 +20,9 @@ static STEP_WAIT_MAX: Knob<Span> =
 
 /// Returns whether a step was refused because other steps hold its nodes or ports.
 fn is_busy(reply: &flurm_model::Reply) -> bool {
-    use flurm_model::Errno::{NodesBusy, PortsBusy};
     use flurm_model::Reply::{Refused, StepFailed};
-    matches!(reply, Refused(it) | StepFailed(it) if [NodesBusy, PortsBusy].contains(&it.errno))
+    let busy = [Errno::ESLURM_NODES_BUSY, Errno::ESLURM_PORTS_BUSY];
+    matches!(reply, Refused(it) | StepFailed(it) if busy.contains(&it.errno))
 }
 
 /// Returns whether the step that `command` requests has no reason to wait any longer.
@@ -67,14 +66,14 @@ pub(crate) async fn step_created<E: Env>(
         let made = view.cluster.step(job, step)?;
         Some(view.step_credential(view.cluster.job(job)?, made, release))
     });
-    let gone = || Refused::plain(Errno::ESLURM_ALREADY_DONE.0).message();
+    let gone = || Errno::ESLURM_ALREADY_DONE.into();
     let Some(body) = body else { return gone() };
     tracing::debug!(target: ALLOCATION, job = job.0, "created step {step}");
     let credential = match sign_credential(controller, body, release).await {
         Ok(credential) => credential,
         Err(error) => {
             tracing::error!(target: ALLOCATION, job = job.0, "could not sign a step's credential: {error}");
-            return Refused::plain(Errno::ESLURM_INVALID_JOB_CREDENTIAL.0).message();
+            return Errno::ESLURM_INVALID_JOB_CREDENTIAL.into();
         }
     };
     let created = controller.with_tables(|view| {

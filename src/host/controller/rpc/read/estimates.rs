@@ -139,9 +139,9 @@ mod tests {
     use super::*;
 
     fn estimates(made: i64, jobs: u32) -> Arc<StartEstimates> {
-        let expected = Expected { start: Time(7), nodes: vec!["n1".into()] };
+        let expected = Expected { start: Time::from_micros(7), nodes: vec!["n1".into()] };
         Arc::new(StartEstimates {
-            made: Some(Time(made)),
+            made: Some(Time::from_micros(made)),
             jobs: (1..=jobs).map(|id| (JobId(id), expected.clone())).collect(),
             sentences: (1..=jobs).map(|id| (JobId(id), "Resources: busy".to_owned())).collect(),
         })

@@ -12,8 +12,8 @@ pub(super) mod listing;
 use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_ctld::requests;
-use flurm_ctld::{Action, Identity, Refused, topology_names};
-use flurm_model::Cluster;
+use flurm_ctld::{Action, Identity, topology_names};
+use flurm_model::{Cluster, Refusal};
 use flurm_rt::{AsyncRuntime, Clock, Env};
 use flurm_wire::{Message, Release};
 
@@ -165,7 +165,7 @@ async fn answer<E: Env>(
             return Ok(refuse(sender.identity(), message, &refusal, release));
         }
         let resolved = lookup::resolve(controller, sender, message).await;
-        let resolved = resolved.map_err(|failure| Refused::from(failure).message())?;
+        let resolved = resolved.map_err(Refusal::from)?;
         Ok(build(controller, Inputs::new(sender, release, resolved, view), message).await)
     };
     match contain_future(work).await {

@@ -29,7 +29,7 @@ pub(crate) fn assign(
         }
         part.cores = map.pick(&free, needed, per_task, spread);
         if part.cores.len() < needed && !spec.has(step_flags::OVERCOMMIT) {
-            return Err(Errno::NodesBusy.into());
+            return Err(Errno::ESLURM_NODES_BUSY.into());
         }
         let mut others = share.cores.clone();
         others.subtract(&part.cores);

@@ -74,15 +74,17 @@ fn assign_one(
         let amount = if request.names_no_number() { free } else { needed.max(more) };
         if amount > free {
             let ever = held_of(&share.gres, request) >= amount;
-            return Err(if ever { Errno::NodesBusy } else { Errno::InvalidGres }.into());
+            return Err(
+                if ever { Errno::ESLURM_NODES_BUSY } else { Errno::ESLURM_INVALID_GRES }.into()
+            );
         }
         left = left.saturating_sub(amount);
         part.gres.extend(select_devices(share, &used, request, amount));
     }
     match left {
         0 => Ok(()),
-        _ if could_have >= request.per_job => Err(Errno::NodesBusy.into()),
-        _ => Err(Errno::InvalidGres.into()),
+        _ if could_have >= request.per_job => Err(Errno::ESLURM_NODES_BUSY.into()),
+        _ => Err(Errno::ESLURM_INVALID_GRES.into()),
     }
 }
 
@@ -167,7 +169,7 @@ mod tests {
             number: 0,
             spec: Arc::default(),
             key: None,
-            start: Time(0),
+            start: Time::EPOCH,
             cpus_per_task: 1,
             parts: vec![part],
             status: 0,
@@ -212,9 +214,9 @@ mod tests {
         assign(&wanting(0, 1), &steps, &[&n1], &mut more).unwrap();
         assert_eq!(more[0].gres[0].devices, [3]);
         let busy = assign(&wanting(0, 2), &steps, &[&n1], &mut [part("n1")]).unwrap_err();
-        assert_eq!(busy.errno, Errno::NodesBusy);
+        assert_eq!(busy.errno, Errno::ESLURM_NODES_BUSY);
         let never = assign(&wanting(0, 3), &steps, &[&n1], &mut [part("n1")]).unwrap_err();
-        assert_eq!(never.errno, Errno::InvalidGres);
+        assert_eq!(never.errno, Errno::ESLURM_INVALID_GRES);
         assert_eq!(on_node(&wanting(0, 2), &steps, &n1), (false, true));
         let overlapping = StepSpec { flags: step_flags::OVERLAP, ..wanting(0, 2) };
         assign(&overlapping, &steps, &[&n1], &mut [part("n1")]).unwrap();
@@ -230,6 +232,6 @@ mod tests {
         };
         assert_eq!(counts(3), Ok([2, 1]));
         assert_eq!(counts(6), Ok([4, 2]));
-        assert_eq!(counts(7).unwrap_err().errno, Errno::InvalidGres);
+        assert_eq!(counts(7).unwrap_err().errno, Errno::ESLURM_INVALID_GRES);
     }
 }

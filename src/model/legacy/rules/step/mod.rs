@@ -58,7 +58,7 @@ pub(crate) fn place_step(
     let most = cluster.settings.tasks_per_node_max.unwrap_or(TASKS_PER_NODE_MAX);
     if spec.tasks as usize > parts.len().saturating_mul(most as usize) {
         let text = format!("the step exceeds MaxTasksPerNode ({most})");
-        return Err(Refusal::new(Errno::BadTaskCount, text));
+        return Err(Refusal::new(Errno::ESLURM_BAD_TASK_COUNT, text));
     }
     Ok((spec.into_owned(), parts, cpus_per_task))
 }
@@ -83,7 +83,7 @@ fn sized<'s>(
     let shares = job.allocation.as_ref().map_or(&[][..], |all| &all.shares);
     let mut cpus: Vec<u32> = shares.iter().filter(is_open).map(|share| share.cpus).collect();
     if cpus.len() < spec.nodes_min.unwrap_or(1) as usize {
-        return Err(Errno::NodesBusy.into());
+        return Err(Errno::ESLURM_NODES_BUSY.into());
     }
     if spec.nodes_max != 0 {
         cpus.sort_unstable_by_key(|cpus| std::cmp::Reverse(*cpus));
@@ -91,7 +91,7 @@ fn sized<'s>(
     }
     let tasks = cpus.iter().map(|cpus| cpus / spec.cpus).fold(0, u32::saturating_add);
     if tasks == 0 {
-        return Err(Errno::TooManyRequestedCpus.into());
+        return Err(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS.into());
     }
     let cpus = tasks.saturating_mul(spec.cpus);
     Ok(Cow::Owned(StepSpec { tasks, cpus, ..spec.clone() }))
@@ -109,7 +109,7 @@ fn place(
     let held: Vec<&NodeAllocation> =
         shares.iter().filter(|share| share.state == NodeAllocationState::Held).collect();
     if spec.tasks == 0 {
-        return Err(Errno::BadTaskCount.into());
+        return Err(Errno::ESLURM_BAD_TASK_COUNT.into());
     }
     let cpus_per_task = cpus_per_task(spec, &held);
     let excluded = set_of(&spec.nodes_excluded);
@@ -121,7 +121,7 @@ fn place(
     let picked = pick(spec, &held, &candidates, cpus_per_task)?;
     let most = u32::try_from(picked.len()).unwrap_or(u32::MAX).saturating_mul(TASKS_PER_NODE_MAX);
     if spec.tasks > most {
-        return Err(Errno::BadTaskCount.into());
+        return Err(Errno::ESLURM_BAD_TASK_COUNT.into());
     }
     let tasks = spread(spec, &picked, cpus_per_task)?;
     let parts = picked.iter().zip(tasks).map(|(at, tasks)| part(spec, at, tasks, cpus_per_task));
@@ -189,7 +189,7 @@ fn pick<'c, 'a>(
     let most = if spec.nodes_max == 0 { count } else { spec.nodes_max };
     let mut least = spec.nodes_min.unwrap_or(count);
     if most < least {
-        return Err(Errno::InvalidNodeCount.into());
+        return Err(Errno::ESLURM_INVALID_NODE_COUNT.into());
     }
     let each = cpus_per_task.max(1);
     let is_open = |at: &&Candidate<'_>| at.usable >= each || (cpus_per_task == 0 && at.usable > 0);
@@ -205,11 +205,11 @@ fn pick<'c, 'a>(
         least = least.max(cpus.div_ceil(held[0].cpus.max(1)));
     }
     if most < least {
-        return Err(Errno::TooManyRequestedCpus.into());
+        return Err(Errno::ESLURM_TOO_MANY_REQUESTED_CPUS.into());
     }
     let skipped = usize::from(spec.relative.unwrap_or(0));
     if skipped >= held.len() {
-        return Err(Errno::RequestedNodeConfigUnavailable.into());
+        return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into());
     }
     let left_out: BTreeSet<&NodeName> = held[..skipped].iter().map(|share| &share.node).collect();
     let more: Vec<&Candidate<'_>> = open
@@ -227,10 +227,10 @@ fn pick<'c, 'a>(
         let ever: u32 = candidates.iter().map(|at| at.total).fold(0, u32::saturating_add);
         let waits = candidates.iter().any(|at| at.usable < at.total);
         return Err(match (waits && ever >= cpus, have < least.max(1)) {
-            (true, _) => Errno::NodesBusy.into(),
-            (false, true) if candidates.len() < held.len() => Errno::NodesBusy.into(),
-            (false, _) if ever < cpus => Errno::TooManyRequestedCpus.into(),
-            (false, _) => Errno::RequestedNodeConfigUnavailable.into(),
+            (true, _) => Errno::ESLURM_NODES_BUSY.into(),
+            (false, true) if candidates.len() < held.len() => Errno::ESLURM_NODES_BUSY.into(),
+            (false, _) if ever < cpus => Errno::ESLURM_TOO_MANY_REQUESTED_CPUS.into(),
+            (false, _) => Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into(),
         });
     }
     let place = |at: &&Candidate<'_>| held.iter().position(|share| share.node == at.share.node);
@@ -241,9 +241,9 @@ fn pick<'c, 'a>(
 /// The refusal when a needed node can never satisfy the per-node request.
 fn impossible(spec: &StepSpec) -> Refusal {
     match spec.memory {
-        _ if !spec.gres.is_empty() => Errno::InvalidGres.into(),
-        Some(_) => Errno::InvalidTaskMemory.into(),
-        None => Errno::RequestedNodeConfigUnavailable.into(),
+        _ if !spec.gres.is_empty() => Errno::ESLURM_INVALID_GRES.into(),
+        Some(_) => Errno::ESLURM_INVALID_TASK_MEMORY.into(),
+        None => Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into(),
     }
 }
 
@@ -257,16 +257,16 @@ fn required<'c, 'a>(
     let names = set_of(&spec.nodes_required);
     let own: BTreeSet<&NodeName> = held.iter().map(|share| &share.node).collect();
     if !names.is_subset(&own) || spec.nodes_excluded.iter().any(|name| names.contains(name)) {
-        return Err(Errno::RequestedNodeConfigUnavailable.into());
+        return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into());
     }
     let found: Vec<&Candidate<'_>> =
         open.iter().copied().filter(|at| names.contains(&at.share.node)).collect();
     if found.len() < names.len() {
-        return Err(Errno::NodesBusy.into());
+        return Err(Errno::ESLURM_NODES_BUSY.into());
     }
     let wanted = u32::try_from(names.len()).unwrap_or(u32::MAX);
     if wanted > most {
-        return Err(Errno::RequestedNodeConfigUnavailable.into());
+        return Err(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE.into());
     }
     // If more nodes are listed than needed, the list is the pool to choose from.
     let cut = spec.nodes_min.filter(|least| wanted > *least && *least > 0);
@@ -348,7 +348,7 @@ fn spread(
     match kind & DIST_NODE {
         DIST_CYCLIC => Ok(cyclic(spec.tasks, &room)),
         DIST_BLOCK => Ok(block(spec, &room)),
-        _ => Err(Errno::BadDist.into()),
+        _ => Err(Errno::ESLURM_BAD_DIST.into()),
     }
 }
 
@@ -408,13 +408,14 @@ fn plane(tasks: u32, size: u32, nodes: usize) -> Vec<Vec<u32>> {
 fn arbitrary(spec: &StepSpec, picked: &[&Candidate<'_>]) -> Result<Vec<Vec<u32>>, Refusal> {
     let mut lists: Vec<Vec<u32>> = vec![Vec::new(); picked.len()];
     if spec.nodes_of_tasks.len() != spec.tasks as usize {
-        return Err(Errno::BadTaskCount.into());
+        return Err(Errno::ESLURM_BAD_TASK_COUNT.into());
     }
     let places: BTreeMap<&NodeName, usize> =
         picked.iter().map(|at| &at.share.node).zip(0..).collect();
     for (task, node) in (0..spec.tasks).zip(&spec.nodes_of_tasks) {
         let at = places.get(node).copied();
-        lists[at.ok_or_else(|| Refusal::from(Errno::RequestedNodeConfigUnavailable))?].push(task);
+        lists[at.ok_or_else(|| Refusal::from(Errno::ESLURM_REQUESTED_NODE_CONFIG_UNAVAILABLE))?]
+            .push(task);
     }
     Ok(lists)
 }
@@ -450,7 +451,7 @@ fn part(spec: &StepSpec, at: &Candidate<'_>, tasks: Vec<u32>, cpus_per_task: u32
 fn interactive(job: &Job) -> Result<(Vec<StepPart>, u16), Refusal> {
     let shares = job.allocation.iter().flat_map(|all| &all.shares);
     let mut held = shares.filter(|share| share.state == NodeAllocationState::Held);
-    let first = held.next().ok_or_else(|| Refusal::from(Errno::NodeNotAvail))?;
+    let first = held.next().ok_or_else(|| Refusal::from(Errno::ESLURM_NODE_NOT_AVAIL))?;
     let part = StepPart {
         node: first.node.clone(),
         cpus: first.cpus,

@@ -11,9 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use flurm_base::Span;
 use flurm_base::knob::Knob;
 use flurm_base::panics::{Panic, contain};
-use flurm_ctld::Refused;
 use flurm_ctld::listing::{self, Cache, Effort, Freshness, Listing, Poll};
-use flurm_model::Cluster;
+use flurm_model::{Cluster, Refusal};
 use flurm_rt::{AsyncRuntime, Clock, Env, Mutex};
 use flurm_wire::{Errno, Message};
 
@@ -32,7 +31,7 @@ static EXPIRY: Knob<Span> =
 const PERMIT_RETRY: Span = Span::millis(10);
 
 type Lock<E, T> = <<E as Env>::Rt as AsyncRuntime>::Mutex<T>;
-type Built = Result<Listing, Refused>;
+type Built = Result<Listing, Refusal>;
 
 /// A controller's state for serving listings.
 pub(super) struct Listings<E: Env> {
@@ -120,7 +119,7 @@ fn respond(
 ) -> Response {
     let listing = match built {
         Ok(listing) => listing,
-        Err(refused) => return refuse(inputs.identity, query, &refused.message(), inputs.release),
+        Err(refused) => return refuse(inputs.identity, query, &refused.into(), inputs.release),
     };
     let is_current = Poll::of(&inputs.request(query)).is_some_and(|poll| {
         let mut freshness = freshness.lock();

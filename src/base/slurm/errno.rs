@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// An error number as replies carry it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Errno(pub u32);
@@ -26,6 +28,11 @@ impl Errno {
     /// The generic error (-1).
     pub const SLURM_ERROR: Self = Self(u32::MAX);
 
+    /// No such process, or no such trigger.
+    pub const ESRCH: Self = Self(3);
+    /// The error after which sbatch, srun and slurmd retry.
+    pub const EAGAIN: Self = Self(11);
+
     /// The name, if the number has one.
     pub fn name(self) -> Option<&'static str> {
         if self == Self::SLURM_ERROR {
@@ -42,6 +49,28 @@ impl fmt::Display for Errno {
             Some(name) => f.write_str(name),
             None => write!(f, "error {}", self.0),
         }
+    }
+}
+
+/// The reason a request was refused, returned to the client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// Slurm's error number.
+    pub errno: Errno,
+    /// Detail for the user, such as the violated limit or the closest fit; may be empty.
+    pub text: String,
+}
+
+impl Refusal {
+    /// A refusal with a detail message.
+    pub fn new(errno: Errno, text: impl Into<String>) -> Self {
+        Self { errno, text: text.into() }
+    }
+}
+
+impl From<Errno> for Refusal {
+    fn from(errno: Errno) -> Self {
+        Self { errno, text: String::new() }
     }
 }
 
